@@ -26,7 +26,7 @@ type definedIn struct {
 	only  bool
 }
 
-// ReadDefinitions reads a file as RabbitMQ exports it. An error says what is wrong, and where.
+// ReadDefinitions parses a file in RabbitMQ's export format. An error says what is wrong, and where.
 func ReadDefinitions(text []byte) (*definitions.File, error) {
 	return readDefinitions(text, definedIn{})
 }

@@ -62,7 +62,7 @@ func (f *fakeOthers) Ask(_ context.Context, broker string, question []byte) ([]b
 	return f.others[broker].Answer(question), nil
 }
 
-// fakeRules are limits, parameters and topic permissions in plain slices.
+// fakeRules keeps limits, parameters and topic permissions in plain maps and slices.
 type fakeRules struct {
 	limits     map[topology.LimitOf]httpapi.Limits
 	parameters []topology.Parameter

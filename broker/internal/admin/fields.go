@@ -50,8 +50,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 	return v
 }
 
-// sorted stably sorts items by a field of their views, which it builds for every item. It gives up
-// and returns false when shouldAbort returns true.
+// sorted does a stable sort of items by a field of their views, and builds every item's view to do
+// so. It gives up and returns false when shouldAbort returns true.
 func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {

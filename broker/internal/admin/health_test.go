@@ -16,7 +16,7 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check := func(path string, code int, want string) {
 		t.Helper()
 		if w := serve(s, request("GET", "/api/"+path)); w.Code != code || !strings.Contains(w.Body.String(), want) {
-			t.Errorf("%s: %d %s, want %d %s", path, w.Code, w.Body, code, want)
+			t.Errorf("GET %s = %d %s, want %d with %s", path, w.Code, w.Body, code, want)
 		}
 	}
 	const checks = "health/checks/"

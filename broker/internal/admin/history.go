@@ -25,7 +25,7 @@ const (
 	maxNumbers = 1_000_000
 )
 
-// historyRow stores a queueSample: its counters, its ready and unacked counts, and 1 if it is stale.
+// historyRow stores a queueSample: its counters, its ready and unacked counts, and a stale flag.
 type historyRow [staleColumn + 1]uint64
 
 const staleColumn = 13

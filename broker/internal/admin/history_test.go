@@ -44,7 +44,7 @@ func TestHistoryIsIncludedOnRequest(t *testing.T) {
 		for _, path := range []string{"queues/%2f/q2?", "overview?"} {
 			stats := get[object](t, s, "/api/"+path+c.query)["message_stats"].(object)
 			if got := samplesOf(stats["publish_details"], now); got != c.want {
-				t.Errorf("%s%s: %s, want %s", path, c.query, got, c.want)
+				t.Errorf("%s%s: the samples are %s, want %s", path, c.query, got, c.want)
 			}
 		}
 	}
@@ -52,14 +52,14 @@ func TestHistoryIsIncludedOnRequest(t *testing.T) {
 	details := get[object](t, s, "/api/queues/%2f/q2?lengths_age=3600&lengths_incr=1200")["messages_ready_details"].(object)
 	ready := f.queueList[0].Ready
 	if got, want := samplesOf(details, now), fmt.Sprintf("%d@0 %d@1200 %d@2400 ", ready, ready, ready-120); got != want || details["avg"] != float64(ready)-40 || details["avg_rate"] != 0.05 {
-		t.Errorf("samples are %s, want %s: %v", got, want, details)
+		t.Errorf("the samples are %s, want %s with matching avg and avg_rate, in %v", got, want, details)
 	}
 	if idle["name"] == "q2" || samplesOf(idle["messages_details"], now) == "" {
-		t.Errorf("an idle queue: %v, want samples", idle)
+		t.Errorf("the first queue is %v, want an idle queue with samples", idle)
 	}
 	for _, query := range []string{"lengths_age=10", "lengths_age=x&lengths_incr=5", "lengths_age=999999999&lengths_incr=1", "lengths_age=60&lengths_incr=0"} {
 		if d := get[object](t, s, "/api/queues/%2f/q2?"+query)["messages_details"].(object); d["samples"] != nil {
-			t.Errorf("%s: %v, want no samples", query, d)
+			t.Errorf("%s: the details are %v, want no samples", query, d)
 		}
 	}
 }
@@ -83,12 +83,12 @@ func TestHistorySurvivesCounterReset(t *testing.T) {
 	}
 	d := stats("msg_rates_age=345600&msg_rates_incr=3600")
 	if n, rate := len(d["samples"].([]any)), d["avg_rate"].(float64); n != 24 || rate < 0.95 || rate > 1.05 {
-		t.Errorf("%d samples, %v/s, want 24 at about 1/s", n, rate)
+		t.Errorf("got %d samples at %v/s, want 24 at about 1/s", n, rate)
 	}
 	d = stats("msg_rates_age=600&msg_rates_incr=5")
 	for i, one := range d["samples"].([]any) {
 		if value, age := one.(object)["sample"].(float64), now.Unix()-int64(one.(object)["timestamp"].(float64))/1000; age != int64(i)*5 || value != float64(q.Publish-uint64(age)) {
-			t.Fatalf("%v messages %d s ago, want samples 5 s apart that rise by 1/s", value, age)
+			t.Fatalf("a sample has the value %v at an age of %d s, want samples 5 s apart that rise by 1/s", value, age)
 		}
 	}
 	if n := len(d["samples"].([]any)); n != 120 {

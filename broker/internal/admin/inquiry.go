@@ -140,7 +140,7 @@ type others struct {
 	silent map[string]time.Time // time of the last timeout, by broker
 }
 
-// ask returns a broker's answer, nil if there is none.
+// ask returns a broker's answer, or nil if there is none.
 func (o *others) ask(ctx context.Context, source Others, broker string, text []byte, i *inquiry) (found []byte) {
 	o.mu.Lock()
 	since, silent := o.silent[broker]

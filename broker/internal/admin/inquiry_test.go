@@ -45,7 +45,7 @@ func TestResponsesNameUnresponsiveBroker(t *testing.T) {
 	fakes[0].others["b2"], fakes[0].asked = nil, nil
 	for range 5 {
 		if o, in := overview(), exchange(); o.MessageStats.Publish.Total != 30 || in != 15 || o.ObjectTotals.Connections != 2 || len(o.Brokers) != 2 {
-			t.Errorf("with b2 silent: %d publishes, %d into the exchange, %+v; want 30, 15, and 2 connections at 2 brokers", o.MessageStats.Publish.Total, in, o.ObjectTotals)
+			t.Errorf("while b2 does not answer: %d publishes, %d into the exchange, totals %+v; want 30, 15, and 2 connections on 2 brokers", o.MessageStats.Publish.Total, in, o.ObjectTotals)
 		}
 	}
 	if missing := serve(s, request("GET", "/api/overview")).Header().Get(missingHeader); missing != "b2" {
@@ -53,20 +53,20 @@ func TestResponsesNameUnresponsiveBroker(t *testing.T) {
 	}
 	w := serve(s, request("GET", "/api/connections"))
 	if missing := w.Header().Get(missingHeader); missing != "b2" || len(decoded[[]any](t, w)) != 2 {
-		t.Errorf("missing: %q, want b2 and a list of 2", missing)
+		t.Errorf("the response lists %q as missing, want b2 missing and 2 connections listed", missing)
 	}
 	if n := len(slices.DeleteFunc(slices.Clone(fakes[0].asked), func(b string) bool { return b != "b2" })); n != 1 {
 		t.Errorf("the silent broker was asked %d times, want once, so that later requests don't wait", n)
 	}
 	if w := serve(s, request("GET", "/api/connections/none")); w.Code != http.StatusServiceUnavailable || !strings.Contains(body(w), "b2") {
-		t.Errorf("a connection that the silent broker may have: %d, want 503 naming b2", w.Code)
+		t.Errorf("GET of a connection that may be on the silent broker: status %d, want 503 naming b2", w.Code)
 	}
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusServiceUnavailable || !strings.Contains(body(w), "b2") || len(fakes[2].closed) != 1 {
-		t.Errorf("closing connections with b2 silent: %d, closed %v; want 503 naming b2, and one closed at b3", w.Code, fakes[2].closed)
+		t.Errorf("closing connections while b2 does not answer: status %d, closed on b3 %v; want 503 naming b2, and one connection closed on b3", w.Code, fakes[2].closed)
 	}
 	fakes[0].others["b2"] = answering
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusNoContent {
-		t.Errorf("closing connections with b2 back: %d %s, want 204", w.Code, body(w))
+		t.Errorf("closing connections after b2 answers again: got %d %s, want 204", w.Code, body(w))
 	}
 }
 
@@ -77,7 +77,7 @@ func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 		s.others.silent = map[string]time.Time{name: time.Now()}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(peer))); w.Code != http.StatusNoContent || len(fakes[1].closed)+len(fakes[2].closed) != 1 {
-		t.Errorf("%d %s: closed at b2 %v, at b3 %v; want 204 and exactly one closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
+		t.Errorf("DELETE = %d %s, closed on b2 %v, on b3 %v; want 204 and exactly one connection closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
 	}
 }
 

@@ -27,7 +27,7 @@ const (
 	// maxUnread limits the bytes of responses that clients have not read yet. Above it, the oldest
 	// responses are aborted. A single response may be larger.
 	maxUnread = 64 << 20
-	// minCompressed is the size in bytes from which a response is compressed.
+	// minCompressed is the size in bytes of the smallest response that is compressed.
 	minCompressed = 2 << 10
 	// A client must read answerPiece bytes within pieceTime, and the whole response within
 	// answerTime.
@@ -113,7 +113,7 @@ func (s *limiter) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	}
 }
 
-// enter counts a request. It returns false if the host has too many pending.
+// enter counts a request. It returns false if the host has too many pending requests.
 func (s *limiter) enter(host string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,6 +231,6 @@ func (s *limiter) extend(a *answer, latest time.Time) bool {
 	if deadline.After(latest) {
 		deadline = latest
 	}
-	_ = a.out.SetWriteDeadline(deadline) // Only writers in tests lack deadlines.
+	_ = a.out.SetWriteDeadline(deadline) // Only the ResponseWriters of tests don't support deadlines.
 	return true
 }

@@ -95,12 +95,12 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
 	if limiter, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || limiter == 0 {
-		t.Errorf("%d sockets, %d answers of %d bytes unread; want some answers, within DefaultMaxSockets and maxUnread", sockets, limiter, bytes)
+		t.Errorf("%d sockets are open, and %d responses of %d bytes are unread; want at least one unread response, within DefaultMaxSockets and maxUnread", sockets, limiter, bytes)
 	}
 }
 
-// stuckSource blocks calls of Connect and Import until the test ends. Further calls fail once the
-// channel stuck is full.
+// stuckSource blocks calls of Connect and Import until the test ends. Once its channel "stuck" is
+// full, further calls fail immediately.
 type stuckSource struct {
 	*fakeSource
 	stuck chan struct{}

@@ -151,7 +151,7 @@ func tooSlow(w http.ResponseWriter) {
 	writeError(w, http.StatusServiceUnavailable, "timeout", "filtering or sorting the list took too long: simplify or omit name, and omit sort")
 }
 
-// views turns items into their views; never nil, so that an empty list is [].
+// views converts items to their views. It never returns nil, so that an empty list encodes as [].
 func views[T, V any](items []T, view func(*T) V) []V {
 	out := make([]V, len(items))
 	for i := range items {

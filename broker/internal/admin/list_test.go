@@ -29,7 +29,7 @@ func TestAPageIsFoundWithoutSortingAllItems(t *testing.T) {
 			slices.Reverse(all)
 		}
 		if !slices.IsSorted(all) || len(slices.Compact(all)) != items {
-			t.Errorf("reverse %t: want each item on one page, in order", reverse)
+			t.Errorf("sort_reverse=%t: the pages are wrong, want each item exactly once and in order", reverse)
 		}
 	}
 	if each := comparisons / pages / items; each > 5 {

@@ -48,7 +48,7 @@ func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 	}
 }
 
-// A login over AMQP would fail, and count as a wrong password from this machine.
+// An AMQP login with the token would fail, and would count as a wrong password from this machine.
 func TestTokenIsRefusedBeforeAMQPLogin(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Token = "secret"
@@ -56,7 +56,7 @@ func TestTokenIsRefusedBeforeAMQPLogin(t *testing.T) {
 		r.Header.Set("Authorization", "Bearer secret")
 		w := serve(s, r)
 		if text := body(w); w.Code != 401 || !strings.Contains(text, "needs a user") {
-			t.Errorf("%s: got %d %s, want 401 because it needs a user", r.URL, w.Code, text)
+			t.Errorf("%s: got %d %s, want 401 because the request needs a user", r.URL, w.Code, text)
 		}
 	}
 }

@@ -16,7 +16,7 @@ type peerTotals struct {
 	records map[httpapi.QueueName][]peerTotal
 }
 
-// wholeBroker is the key of the overview's totals. No exchange has it, because every vhost has a name.
+// wholeBroker is the key of the overview's totals. No exchange has this key: vhosts have names.
 var wholeBroker = httpapi.QueueName{}
 
 // peerTotal holds numbers in the order of httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
@@ -61,7 +61,7 @@ func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, 
 	}
 }
 
-// addTo adds all recorded totals to this broker's.
+// addTo adds all recorded totals to this broker's totals.
 func (p *peerTotals) addTo(of httpapi.QueueName, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// manyQueues is the queue count at which fetching all current counts becomes too slow. From then
-// on, pages are sorted by the last samples. The queues on a page still show current counts.
+// manyQueues is the queue count at which fetching all current counts becomes too slow. With that
+// many queues, pages are sorted by the last samples. The queues on a page still show current counts.
 const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and

@@ -48,7 +48,7 @@ func TestQueuePagesMatchUnpagedList(t *testing.T) {
 		}
 		for i := range max(len(shown), len(want)) {
 			if i >= len(shown) || i >= len(want) || shown[i] != want[i] {
-				t.Errorf("%+v: %d queues on pages, %d in the list, which differ at %d: %.50v, want %.50v", c, len(shown), len(want), i, shown[min(i, len(shown)):], want[min(i, len(want)):])
+				t.Errorf("%+v: the pages have %d queues and the unpaged list has %d; from index %d the pages have %.50v, want %.50v", c, len(shown), len(want), i, shown[min(i, len(shown)):], want[min(i, len(want)):])
 				break
 			}
 		}
@@ -56,7 +56,7 @@ func TestQueuePagesMatchUnpagedList(t *testing.T) {
 	gone, leave := context.WithCancel(context.Background())
 	leave()
 	if w := serve(s, request("GET", "/api/queues?page=1&name=q").WithContext(gone)); w.Code != 503 {
-		t.Errorf("for a client that is gone: %d, want 503", w.Code)
+		t.Errorf("a cancelled request got status %d, want 503", w.Code)
 	}
 	if p := get[object](t, s, "/api/queues/other?page=2&page_size=10&columns=name"); p["total_count"].(float64) != (manyQueues+234)/2 || len(p["items"].([]any)[0].(object)) != 1 {
 		t.Errorf("a vhost's page is %.300v, want half of all queues as its total, and one column", p)

@@ -83,7 +83,7 @@ type sampled[T any] struct {
 const askedRounds = 60
 
 // rates holds the last two samples of every counter that is shown with a rate.
-// A round costs O(queues + connections), and O(exchanges + channels) while those are asked for.
+// A round costs O(queues + connections), plus O(exchanges + channels) while they are sampled.
 type rates struct {
 	source   Source
 	interval time.Duration
@@ -221,8 +221,8 @@ const (
 )
 
 // knownRatesOf compares a queue's last two samples. A new queue's rates are 0 until it has two
-// samples. Set joined for this broker's first sample if other brokers may have served the queue
-// earlier.
+// samples. Pass joined=true for this broker's first sample if other brokers may have served the
+// queue earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
 	case joined, r.before.stale, r.after.stale:

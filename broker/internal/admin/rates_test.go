@@ -44,7 +44,7 @@ func TestUnknownQueueRatesAreOmitted(t *testing.T) {
 	}
 	past := body(serve(s, request("GET", "/api/queues/%2f/q2?msg_rates_age=60&msg_rates_incr=5")))
 	if got, want := gjson.Get(past, "message_stats.publish_details.samples.#.sample").Raw, "[350,300,250,200,100,50]"; got != want {
-		t.Errorf("samples %s, want %s, without the stale one", got, want)
+		t.Errorf("the samples are %s, want %s, which omits the stale sample", got, want)
 	}
 }
 

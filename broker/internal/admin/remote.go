@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// Any client can send proxy headers. They therefore only take rights away, and never replace the
+// Any client can send proxy headers, so these headers only take rights away, and never replace the
 // client's address. Otherwise an attacker could claim a new address for each guessed password.
 
-// remoteAddr returns the client's address, or 0.0.0.0, which grants nothing, if it can't be parsed.
+// remoteAddr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
 //
 // It also replaces loopback by 0.0.0.0 if a proxy header or the Host header names another host. The
 // owner of a host name can point it to this machine (DNS rebinding), and a browser then treats the

@@ -21,9 +21,9 @@ type route struct {
 	methods map[string]handler
 }
 
-// routes returns all API routes. GET handlers also serve HEAD. With withLimits they wait for a
-// concurrency slot. Requests from other brokers bypass the slots, or two brokers could wait for
-// each other.
+// routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, they wait for
+// a concurrency slot. Requests from other brokers bypass the slots; otherwise two brokers could
+// wait for each other.
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
@@ -195,7 +195,7 @@ func (t *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// find returns the route of a request's path and its variable segments, nil if there is none.
+// find returns the route of a request's path and its variable segments, or nil if no route matches.
 func (t *router) find(r *http.Request) (*route, []string) {
 	path := strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix)
 	// "/api/connections/" is the list, as in RabbitMQ.

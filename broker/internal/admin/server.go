@@ -29,14 +29,14 @@ type Config struct {
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
-	// rates are computed from; 0 is DefaultSampleInterval.
+	// rates are computed from. 0 means DefaultSampleInterval.
 	SampleInterval time.Duration
 	// Token gives clients on this machine administrator rights without a user. "" disables it.
 	Token string
 	// Prove lets the command line verify the broker's identity before sending the Token. It may be
 	// nil.
 	Prove http.HandlerFunc
-	// MaxSockets bounds the connections; 0 is DefaultMaxSockets.
+	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
 	Logger     *slog.Logger // nil discards the log
 }
@@ -129,8 +129,8 @@ func (s *Server) Handler() http.Handler {
 	})
 }
 
-// Start serves on the listeners, which the Server then owns, and samples
-// for rates until Close. It returns at once.
+// Start serves on the listeners and samples the counters for rates, until Close. The Server takes
+// ownership of the listeners. Start returns at once.
 func (s *Server) Start(listeners ...net.Listener) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel

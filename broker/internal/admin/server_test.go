@@ -61,7 +61,7 @@ func TestAPIRequiresPassword(t *testing.T) {
 	r := request("GET", "/api/whoami")
 	r.RemoteAddr = "192.0.2.7:1000"
 	if w := serve(s, r); w.Code != 401 {
-		t.Errorf("guest from elsewhere: %d, want 401", w.Code)
+		t.Errorf("guest from a remote address: status %d, want 401", w.Code)
 	}
 	r.RemoteAddr = "@"
 	if w := serve(s, r); w.Code != 401 {
@@ -69,7 +69,7 @@ func TestAPIRequiresPassword(t *testing.T) {
 	}
 	r.SetBasicAuth("admin", "secret")
 	if w := serve(s, r); w.Code != 200 || body(w) != `{"name":"admin","tags":["management"]}` {
-		t.Errorf("admin from elsewhere: %d, want 200 with name and tags", w.Code)
+		t.Errorf("admin from a remote address: status %d, want 200 with name and tags", w.Code)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	if strings.Contains(text, "elsewhere") {
-		t.Error("a queue that another broker leads has a series")
+		t.Error("the metrics include a queue that another broker leads, want it omitted")
 	}
 	// Help texts, types and names follow Prometheus's conventions.
 	problems, err := promlint.New(strings.NewReader(text + "\n")).Lint()
@@ -149,7 +149,7 @@ func TestMetricsNeedNoPassword(t *testing.T) {
 	r := request("GET", "/metrics")
 	r.Header.Del("Authorization")
 	if w := serve(s, r); w.Code != 200 {
-		t.Fatalf("open metrics without a login: %d, want 200", w.Code)
+		t.Fatalf("GET /metrics without a login: status %d, want 200", w.Code)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestServerServesUntilItIsClosed(t *testing.T) {
 		}
 	}
 	if _, err := client.Do(r); err == nil {
-		t.Fatal("served after Close")
+		t.Fatal("a request succeeded after Close, want an error")
 	}
 }
 

@@ -55,7 +55,7 @@ func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lifeti
 func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
 	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
-	if epoch > 0 { // Brokers of release 0.2.0 sign without it.
+	if epoch > 0 { // Brokers of release 0.2.0 sign without the epoch.
 		signed = append(signed, epoch)
 	}
 	mac.Write(marshal(signed))

@@ -58,7 +58,7 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 	}
 	f.users[1].Tags = nil
 	if w := signIn(s, "application/json", signingIn); w.Code != 401 || !strings.Contains(body(w), "Not management user") || len(w.Result().Cookies()) > 0 {
-		t.Errorf("without a tag: %d, want 401 without a cookie", w.Code)
+		t.Errorf("signing in as a user without tags: status %d, want 401 without a cookie", w.Code)
 	}
 }
 

@@ -96,8 +96,8 @@ type Source interface {
 	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
 	Connect(client net.Addr, user string) (net.Conn, error)
 
-	// CloseConnection closes the connection of that name with 320
-	// CONNECTION_FORCED and the reason as its text. ErrNotFound if there is none.
+	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
+	// text. It returns ErrNotFound if there is no such connection.
 	CloseConnection(name, reason string) error
 	Consumers() []httpapi.Consumer
 }
@@ -166,7 +166,7 @@ type Rules interface {
 type Importer interface {
 	// Import applies the definitions atomically. ErrInvalid and ErrRefused name the offending object.
 	// Existing users, permissions, policies, limits and parameters are overwritten; other existing
-	// objects are kept even if they differ. The user named in by gets full permissions in new vhosts.
+	// objects are kept even if they differ. The user "by" gets full permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error)
 }
 

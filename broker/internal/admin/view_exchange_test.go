@@ -21,7 +21,7 @@ func TestBindingIsFoundByPropertiesKey(t *testing.T) {
 			got = b.RoutingKey
 		}
 		if got != want {
-			t.Errorf("%q names the binding %q, want %q", name, got, want)
+			t.Errorf("bindingNamed(%q) has the routing key %q, want %q", name, got, want)
 		}
 	}
 }

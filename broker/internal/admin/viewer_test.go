@@ -88,7 +88,7 @@ func TestUserTagsControlAccessToRoutes(t *testing.T) {
 			w := serve(s, r)
 			got, want := body(w), `{"error":"not_authorised","reason":"`+a.refusal+`"}`
 			if refused := w.Code == 401; refused != (a.refusal != "") || refused && got != want || !refused && w.Code != 200 {
-				t.Errorf("%s: %s %s: %d %s, want %q", user, a.method, a.path, w.Code, got, a.refusal)
+				t.Errorf("user %s: %s %s = %d %s, want the refusal %q (200 if empty)", user, a.method, a.path, w.Code, got, a.refusal)
 			}
 		}
 	}
@@ -115,7 +115,7 @@ func TestListsOmitInaccessibleObjects(t *testing.T) {
 	} {
 		for path, want := range c.sizes {
 			if got := count(c.user, path); got != want {
-				t.Errorf("%s: %s: %d, want %d", c.user, path, got, want)
+				t.Errorf("user %s: the list %s has %d items, want %d", c.user, path, got, want)
 			}
 		}
 	}
@@ -126,7 +126,7 @@ func TestListsOmitInaccessibleObjects(t *testing.T) {
 		t.Errorf("the overview without the monitoring right is %v, want no node, listeners or contexts", v)
 	}
 	if queues, objects := v["queue_totals"].(object), v["object_totals"].(object); queues["messages"] != 7.0 || objects["queues"] != 2.0 || objects["connections"] != 0.0 {
-		t.Errorf("counted %v, %v, want 7 messages, 2 queues and no connections", queues, objects)
+		t.Errorf("the totals are %v and %v, want 7 messages, 2 queues and no connections", queues, objects)
 	}
 }
 

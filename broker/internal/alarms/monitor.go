@@ -63,8 +63,8 @@ type Resources struct {
 	Alarm string
 }
 
-// collectEvery is the number of checks per garbage collection while memory is above the limit. It
-// comes to one collection a second.
+// collectEvery is the number of checks per garbage collection while memory is above the limit. The
+// result is one collection per second.
 const collectEvery = 4
 
 // garbageCheck distinguishes garbage from live memory. Blocked publishers allocate nothing, so the
@@ -139,7 +139,7 @@ func (m *Monitor) check() (changed bool) {
 
 func (m *Monitor) logChange() {
 	if reason := m.Reason(); reason == "" {
-		m.Logger.Info("alarm cleared: publishers go on")
+		m.Logger.Info("alarm cleared: publishers are unblocked")
 	} else {
 		m.Logger.Warn("alarm: publishers are blocked", "reason", reason, "memory", m.usedMemory.Load(), "disk free", m.freeDisk.Load())
 	}
@@ -166,7 +166,7 @@ func (m *Monitor) Reason() string {
 	return ""
 }
 
-// memoryInUse returns the bytes that the runtime has mapped, less its free and released heap.
+// memoryInUse returns the bytes that the runtime has mapped, minus its free and released heap.
 func memoryInUse() int64 {
 	sample := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},

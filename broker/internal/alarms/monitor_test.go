@@ -11,11 +11,11 @@ func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
 	}
 	used, live = 100, 20
 	if got := look(); got != 100 || collections != 0 {
-		t.Errorf("at the limit: %d used after %d collections, want 100 after 0", got, collections)
+		t.Errorf("at the limit: used = %d after %d collections, want 100 after 0", got, collections)
 	}
 	used = 150
 	if got := look(); got != 20 || collections != 1 {
-		t.Errorf("garbage: %d used after %d collections, want 20 after 1", got, collections)
+		t.Errorf("with garbage above the limit: used = %d after %d collections, want 20 after 1", got, collections)
 	}
 	// Live memory raises an alarm, which clears soon after the memory is released. Collections are
 	// rare meanwhile.
@@ -23,7 +23,7 @@ func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
 	used, live = 150, 150
 	for range 2 * collectEvery {
 		if got := look(); got != 150 {
-			t.Errorf("live memory: %d used, want 150", got)
+			t.Errorf("with live memory above the limit: used = %d, want 150", got)
 		}
 	}
 	if collections != 3 {
@@ -34,6 +34,6 @@ func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
 		look()
 	}
 	if used != 20 {
-		t.Errorf("%d used a second after the memory was released, want 20", used)
+		t.Errorf("one second after the memory was released: used = %d, want 20", used)
 	}
 }

@@ -47,8 +47,8 @@ func (ch *channel) basicReject(arguments []byte) error {
 	return ch.settle(m.DeliveryTag, false, nacked(m.Requeue))
 }
 
-// settle removes the delivery with the tag, or all up to it, from the channel's unacked deliveries.
-// The connection's next flush submits them. In tx mode they wait for the commit.
+// settle removes the delivery with the tag (with multiple, also all earlier ones) from the channel's
+// unacked deliveries. The connection's next flush submits them. In tx mode they wait for the commit.
 func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
 	one := func(tag uint64, d unackedDelivery) {
 		if ch.tx != nil {
@@ -71,8 +71,8 @@ func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
 	return nil
 }
 
-// basicRecover handles basic.recover and, with answer false, basic.recover-async: all
-// unacked deliveries are requeued.
+// basicRecover handles basic.recover, or basic.recover-async if answer is false. It requeues all
+// unacked deliveries.
 func (ch *channel) basicRecover(requeue, answer bool) error {
 	if !requeue {
 		return amqp.NotImplemented("requeue=false")

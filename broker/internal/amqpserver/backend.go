@@ -14,8 +14,8 @@ import (
 // goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
 	// Authenticate checks a user's password, and that the user guest connects from
-	// loopback. The error's text is for the log, not for the client. It wraps
-	// base.ErrLoginUnchecked if the password may be right.
+	// loopback. The error's text is for the log, not for the client. The error wraps
+	// base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// View runs f with the topology under a read lock. f must neither block nor keep
 	// what it reads, except *topology.Queue and *topology.Exchange records, which are
@@ -65,7 +65,7 @@ type Group interface {
 	Submit(*gateway.Submission)
 	// Attach adds a consumer. done is called before its first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
-	// Detach removes a consumer. No delivery comes after done.
+	// Detach removes a consumer. No delivery arrives after done is called.
 	Detach(id queue.ConsumerID, done func())
 	// Leave is like Detach, for a consumer that follows its queue to another group.
 	Leave(id queue.ConsumerID, done func())

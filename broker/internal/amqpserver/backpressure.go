@@ -45,8 +45,8 @@ func (s *sharedWindow) hasRoom() bool {
 	return s.count.Load() < maxSharedCount && s.bytes.Load() < cmp.Or(s.maxBytes, maxSharedBytes)
 }
 
-// enlist adds a waiter to the list, or returns false if it is already listed. After true the caller
-// must check for room again: room that was freed earlier causes no wakeup.
+// enlist adds a waiter to the list, or returns false if it is already listed. If it returns true,
+// the caller must check for room again: room that was freed earlier causes no wakeup.
 func (s *sharedWindow) enlist(w *waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,8 +59,8 @@ func (s *sharedWindow) enlist(w *waiter) bool {
 	return true
 }
 
-// leave removes a waiter that need not wait any more, and wakes the next one if there is
-// room for it too. REQUIRES: no outbox's mutex is held.
+// leave removes a waiter that no longer needs to wait, and wakes the next waiter if there is
+// room. REQUIRES: no outbox's mutex is held.
 func (s *sharedWindow) leave(w *waiter) {
 	s.mu.Lock()
 	if w.listed {
@@ -215,7 +215,7 @@ func (o *outbox) mustNotWait() bool {
 
 // awaitReadable waits while reading is paused: an alarm blocks the client, or the client doesn't
 // read its confirms and returns. left is true if the client has disconnected meanwhile. The caller
-// must then call released, and awaitReadable again.
+// must then call o.released, and then call awaitReadable again.
 func (o *outbox) awaitReadable() (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,7 @@ func newSender(shared *sharedWindow) *sender {
 	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
 }
 
-// submit waits for room in the window, and try does not wait. complete ends a submission.
+// submit waits for room in the window; try does not wait. complete ends a submission.
 func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
 func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
 
@@ -64,7 +64,7 @@ func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 		waiting := make([]*sender, cap(submitted))
 		for i := range waiting {
 			waiting[i] = newSender(&shared)
-			waiting[i].submit(1) // It is never completed.
+			waiting[i].submit(1) // This submission never completes.
 			go func() { waiting[i].submit(1); submitted <- i }()
 			synctest.Wait()
 		}
@@ -109,10 +109,10 @@ func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 			select {
 			case got := <-submitted:
 				if got != want {
-					t.Errorf("%s proceeded, want %s", got, want)
+					t.Errorf("sender %s proceeded, want sender %s", got, want)
 				}
 			default:
-				t.Errorf("%s still waits, want it to proceed", want)
+				t.Errorf("sender %s is still waiting, want it to proceed", want)
 			}
 		}
 		completed.complete(1)

@@ -30,7 +30,7 @@ const (
 )
 
 // channel is one AMQP channel. The connection's reader owns its fields. A method that has to wait
-// takes them over until busy is closed, while the reader serves other channels.
+// owns them until the Go channel busy is closed. Meanwhile the reader serves other channels.
 type channel struct {
 	conn   *connection
 	number uint16
@@ -60,7 +60,7 @@ type channel struct {
 	confirms confirms
 	tags     map[string]*consumer
 	// deleting is the queue that the client is deleting on this channel. cancelled holds the tags of
-	// this channel's consumers of that queue. Their basic.cancel is sent after the reply.
+	// the channel's consumers on that queue. They get basic.cancel after the reply to queue.delete.
 	deleting       entry.QueueID
 	cancelled      []string
 	sharedPrefetch sharedPrefetch
@@ -85,7 +85,7 @@ func (ch *channel) isOpen() bool { return ch.state.Load() == channelOpen }
 type boundContext = func(context.Context) (context.Context, context.CancelFunc)
 
 // begin hands the channel to a method that waits. The channel's next frame is handled after done is
-// called, which any goroutine may do.
+// called. Any goroutine may call done.
 func (ch *channel) begin() (done func()) {
 	busy := make(chan struct{})
 	ch.busy = busy
@@ -119,7 +119,7 @@ func (ch *channel) runWithin(ctx context.Context, bound boundContext, id amqp.Me
 	}()
 }
 
-// await waits until no method of the channel is waiting any more.
+// await blocks until the channel has no pending method.
 func (ch *channel) await() {
 	if ch.busy == nil {
 		return
@@ -194,8 +194,8 @@ func (ch *channel) release(done func()) {
 }
 
 // channelClose handles the client's channel.close. It sends close-ok once all unacked messages are
-// requeued or the wait times out. A group without a leader requeues its messages when it has one
-// again.
+// requeued or the wait times out. A group without a leader requeues its messages once it has a
+// leader again.
 func (ch *channel) channelClose() {
 	ch.conn.flush()
 	done := ch.begin()

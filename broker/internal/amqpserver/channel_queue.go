@@ -20,7 +20,7 @@ type channelQueue struct {
 	buffer  *groupBuffer // the connection's buffer for the queue's group
 	queue   *topology.Queue
 	channel *channel
-	get     bool // its messages came by basic.get, which no prefetch limits
+	get     bool // the messages came from basic.get, to which prefetch does not apply
 
 	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
@@ -31,8 +31,8 @@ type channelQueue struct {
 	listed  bool // in buffer.settled
 }
 
-// channelQueueKey finds a channelQueue in its channel. A queue has one for deliveries and
-// one for messages that came by basic.get.
+// channelQueueKey identifies a channelQueue within its channel. Each queue has one channelQueue for
+// deliveries to consumers and another for basic.get.
 type channelQueueKey struct {
 	queue entry.QueueID
 	group entry.GroupID // changes when the queue is relocated

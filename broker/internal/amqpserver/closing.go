@@ -132,8 +132,8 @@ func (c *connection) checkHangup(n int) {
 	c.server.closeQuietHolders()
 }
 
-// giveUp treats the client of a stalled connection as if it had closed its socket. Unlike abort it
-// keeps the publishes that have arrived. Safe from any goroutine.
+// giveUp treats the client of a stalled connection as if it had closed its socket. Unlike abort,
+// giveUp keeps the publishes that have arrived. Safe from any goroutine.
 func (c *connection) giveUp(err error) {
 	c.setCause(err)
 	c.outbox.clientHasLeft()
@@ -143,8 +143,8 @@ func (c *connection) giveUp(err error) {
 }
 
 // leave handles a client that disconnected while reading was paused. It releases the client's
-// resources and stops counting it toward connection limits. Its unread publishes are
-// processed once publishers are unblocked. If there can be none, the connection ends now.
+// resources and stops counting it toward connection limits. Its unread publishes are processed
+// once publishers are unblocked. If it can't have such publishes, the connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
 		c.log.Info("client has left while reading was paused", "err", c.causeOr(io.EOF))
@@ -179,7 +179,7 @@ func (c *connection) causeOr(err error) error {
 	return err
 }
 
-// abort ends a connection whose socket is of no use: nothing more is sent. Safe from any
+// abort ends a connection whose socket is unusable: nothing more is sent. Safe from any
 // goroutine.
 func (c *connection) abort(err error) {
 	c.setCause(err)
@@ -247,8 +247,8 @@ func (s *Server) releaseContext() (context.Context, context.CancelFunc) {
 	return ctx, func() { release(); cancel() }
 }
 
-// end frees everything, once nothing more is read. err is why the connection ends, nil
-// for a close that both sides agreed on.
+// end frees the connection's resources after the last read. err says why the connection ends; it
+// is nil for a close that both sides agreed on.
 func (c *connection) end(err error) {
 	c.releaseAll()
 	for _, ch := range c.latePublishes.channels {
@@ -275,14 +275,14 @@ func (c *connection) end(err error) {
 	}
 }
 
-// leaveSocket sends close-ok, if the client waits for it, and leaves it to the client to
-// close the socket. With an err the socket is closed at once.
+// leaveSocket sends close-ok, if the client waits for it, and lets the client close the socket.
+// If err is not nil, leaveSocket closes the socket at once.
 func (c *connection) leaveSocket(err error) {
 	if err == nil && c.closeAsked {
 		err = c.writeMethod(&amqp.ConnectionCloseOk{})
 	} else if err == nil {
-		// The client has answered connection.close. It may wait for the end of the stream
-		// now, and may have sent more after its answer.
+		// The client has answered connection.close. It may now be waiting for the end of the
+		// stream, and may have sent more data after its answer.
 		err = closeWrite(c.socket)
 	}
 	if err != nil {

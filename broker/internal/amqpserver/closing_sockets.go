@@ -49,14 +49,14 @@ func (s *closingSockets) add(socket net.Conn) {
 }
 
 func (s *closingSockets) discard(socket net.Conn) {
-	// Small, since ten thousand clients may close at the same time.
+	// The buffer is small, because ten thousand clients may close at the same time.
 	input := make([]byte, 4<<10)
 	slot := slots.Slot{Of: s.slots}
 	for {
 		if _, err := socket.Read(input); err != nil {
 			break
 		}
-		// A client that goes on sending must not take the processor from open connections.
+		// A client that keeps sending must not take CPU time from open connections.
 		slot.Begin()
 		slot.End()
 	}

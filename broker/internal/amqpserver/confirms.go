@@ -25,21 +25,20 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 // as possible. One basic.ack with multiple set covers all publishes below the lowest unconfirmed
 // one.
 //
-// Publishes to queues of several groups are confirmed out of order. For each publish
-// above the lowest unconfirmed one it therefore keeps one bit. Guarded by the outbox's
-// mutex.
+// Publishes to queues of several groups are confirmed out of order. The struct therefore keeps one
+// bit for each publish above the lowest unconfirmed one. Guarded by the outbox's mutex.
 type confirms struct {
 	channel uint16
-	// published counts the channel's publishes; it is the tag of the last one.
+	// published counts the channel's publishes, so it equals the tag of the last publish.
 	published atomic.Uint64
 	listed    bool // in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
 	// total counts the marked tags. confirmed counts the marked tags that were not nacked.
 	total, confirmed uint64
-	// low is the tag up to which everything was sent.
+	// low is the tag up to which all confirms were sent.
 	low uint64
-	// words has a bit for every tag that was sent above low; words[0] is for the tags
-	// from base*64. Empty while publishes are confirmed in order.
+	// words has a bit for each tag above low whose confirm was sent. words[0] starts at the tag
+	// base*64. The slice is empty while publishes are confirmed in order.
 	words []uint64
 	base  uint64
 	// unsent holds the tags marked since the last appendFrames.
@@ -167,7 +166,7 @@ type confirmRange struct {
 	to          *confirms
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
-	refused     bool // the group took the submission and refused these publishes
+	refused     bool // the group accepted the submission but refused these publishes
 	// shared is set for a single publish that goes to several groups.
 	shared *sharedConfirm
 }
@@ -179,8 +178,8 @@ type sharedConfirm struct {
 	refused bool
 }
 
-// errRefused says that a publish was refused: its sequence is too far below its
-// producer's highest, or a queue is full.
+// errRefused says that a publish was refused: its sequence number is too far below its
+// producer's highest sequence number, or a queue is full.
 var errRefused = errors.New("broker: a publish was refused")
 
 func isRefusal(r *queue.OpResult) bool { return r.Code == queue.TooOld || r.Code == queue.Full }

@@ -123,11 +123,11 @@ func TestConfirmsInOrderAreOneFrame(t *testing.T) {
 	c.markConfirmed(1, 1, false)
 	c.markConfirmed(2, 100, false)
 	if got, want := c.appendFrames(nil), amqp.AppendAck(nil, 3, 100, true); string(got) != string(want) {
-		t.Errorf("got %x, want %x", got, want)
+		t.Errorf("the frames are %x, want %x", got, want)
 	}
 	c.markConfirmed(101, 101, false)
 	if got, want := c.appendFrames(nil), amqp.AppendAck(nil, 3, 101, false); string(got) != string(want) {
-		t.Errorf("got %x, want %x", got, want)
+		t.Errorf("the frames are %x, want %x", got, want)
 	}
 	if got := c.appendFrames(nil); len(got) != 0 {
 		t.Errorf("got the extra confirms %x, want none", got)
@@ -139,21 +139,21 @@ func TestOutOfOrderConfirmsAreNotDelayedOrRepeated(t *testing.T) {
 	c.markConfirmed(2, 3, false)
 	want := amqp.AppendAck(amqp.AppendAck(nil, 1, 2, false), 1, 3, false)
 	if got := c.appendFrames(nil); string(got) != string(want) {
-		t.Errorf("got %x, want %x", got, want)
+		t.Errorf("the frames are %x, want %x", got, want)
 	}
 	c.markConfirmed(1, 1, false)
 	if got, want := c.appendFrames(nil), amqp.AppendAck(nil, 1, 1, false); string(got) != string(want) {
-		t.Errorf("got %x, want %x", got, want)
+		t.Errorf("the frames are %x, want %x", got, want)
 	}
 	c.markConfirmed(4, 6, false)
 	if got, want := c.appendFrames(nil), amqp.AppendAck(nil, 1, 6, true); string(got) != string(want) {
-		t.Errorf("got %x, want %x", got, want)
+		t.Errorf("the frames are %x, want %x", got, want)
 	}
 }
 
 func TestConfirmsOutOfOrderTakeLittleMemory(t *testing.T) {
 	c := &confirms{channel: 1}
-	// The first publish hangs in a group while a million others are confirmed.
+	// The first publish is stuck in one group while a million others are confirmed.
 	var frames []byte
 	for tag := uint64(2); tag <= 1_000_000; tag++ {
 		c.markConfirmed(tag, tag, false)

@@ -48,7 +48,7 @@ type connection struct {
 	work       sync.WaitGroup // counts pending methods and closing channels
 
 	state         atomic.Uint32
-	stalls        stalls      // the reader waits for this broker, not for the client
+	stalls        stalls      // tracks when the reader waits for this broker, not for the client
 	forced        atomic.Bool // closed by the broker, and the client is not at fault
 	evicted       atomic.Bool // its late publishes are dropped
 	cause         atomic.Pointer[string]
@@ -255,8 +255,8 @@ func (c *connection) channelFrame(ctx context.Context, f amqp.Frame) {
 	}
 }
 
-// channel returns the channel of a number, nil if there is none. It waits while a method
-// of that channel is waiting.
+// channel returns the channel with the given number, or nil if there is none. It blocks while that
+// channel has a pending method.
 func (c *connection) channel(number uint16) *channel {
 	ch := c.last
 	if ch == nil || ch.number != number {

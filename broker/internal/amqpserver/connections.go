@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// connections are a broker's open connections.
+// connections holds a broker's open connections.
 type connections struct {
 	limit int // maximum of mu.places; 0 for no limit
 	mu    struct {
@@ -37,8 +37,8 @@ func newConnections(limit int) *connections {
 	return r
 }
 
-// add adds a connection, or returns why it is refused: there are too many, or the broker
-// stops.
+// add adds a connection, or returns why it is refused: there are too many connections, or the
+// broker is stopping.
 func (r *connections) add(c *connection) *amqp.Error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -56,7 +56,7 @@ func (r *connections) add(c *connection) *amqp.Error {
 	return nil
 }
 
-// freePlace makes room for another connection. Call it once for each that was added.
+// freePlace makes room for another connection. Call it once for each connection that was added.
 func (r *connections) freePlace() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

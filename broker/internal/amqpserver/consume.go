@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// These bound how many deliveries per consumer may wait for the socket. The connection's consumers
-// share unwrittenBudget, and each gets between minUnwritten and maxUnwritten.
+// These constants bound how many deliveries per consumer may wait for the socket. The connection's
+// consumers share unwrittenBudget, and each gets between minUnwritten and maxUnwritten.
 const (
 	maxUnwritten    = 512
 	minUnwritten    = 16
@@ -28,7 +28,7 @@ const (
 	maxShownArguments = 1 << 10
 )
 
-// consumer is a client's consumer. A basic.get has one too, until its answer is written.
+// consumer is a client's consumer. A basic.get also has a consumer, until its answer is written.
 type consumer struct {
 	id           queue.ConsumerID
 	tag          string
@@ -40,7 +40,7 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// get marks a basic.get. written, if set, is called once its get-ok is written.
+	// get marks a basic.get. If the callback written is set, it is called after get-ok is written.
 	get     bool
 	written func()
 

@@ -1,7 +1,7 @@
 // Package amqpserver is the AMQP 0-9-1 side of a broker: it serves the connections of
 // RabbitMQ's clients. It owns connections and channels, and for each channel the unacked
-// deliveries, the outstanding confirms and the open transaction. It does not know where a
-// queue's group is led.
+// deliveries, the outstanding confirms and the open transaction. It does not know which broker
+// leads a queue's group.
 //
 // Package broker creates a Server and supplies its dependencies: a Metadata (the topology and the
 // queues), a Group for each queue group (package gateway), and Bodies, which read message bodies
@@ -60,7 +60,7 @@
 //  4. When the ops are applied and their ack quorum holds, the group calls
 //     submission.complete, which marks the publishes in the channel's confirms. With an ack
 //     quorum below the majority it does so as soon as the quorum holds, before the commit.
-//  5. The writer takes them from the outbox, and confirms.appendFrames covers as many as
+//  5. The writer takes the confirms from the outbox, and confirms.appendFrames covers as many as
 //     it can with one basic.ack.
 //
 // # A delivery
@@ -106,6 +106,6 @@
 // (stalls.go). Heartbeats are still monitored (heartbeat.isAlive). Once a client has disconnected,
 // its resources are released and it no longer counts toward any limit (connection.leave).
 //
-// Only some connections work at a time (package slots). Reader and writer give up their
-// slot whenever they wait.
+// Only a limited number of connections run at a time (package slots). The reader and the writer
+// release their slots whenever they wait.
 package amqpserver

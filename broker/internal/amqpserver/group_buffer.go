@@ -37,7 +37,7 @@ type groupBuffers struct {
 	byID map[entry.GroupID]*groupBuffer
 }
 
-// groupBuffer returns the connection's buffer for a group, nil if this broker can't
+// groupBuffer returns the connection's buffer for a group, or nil if this broker can't
 // reach the group.
 func (c *connection) groupBuffer(id entry.GroupID) *groupBuffer {
 	c.groupBuffers.Lock()

@@ -36,7 +36,7 @@ type session struct {
 	can         capabilities
 }
 
-// capabilities are those optional parts of the protocol that a client understands.
+// capabilities lists the optional parts of the protocol that a client understands.
 type capabilities struct {
 	blocked      bool // connection.blocked
 	cancelNotify bool // basic.cancel from the broker (consumer_cancel_notify)
@@ -229,7 +229,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 	err = c.admit(ctx, user, password)
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited for its turn.
 	if err != nil {
-		// Clients give up after a 403, and connect again after a closed socket.
+		// Clients give up after a 403, but reconnect if the socket is just closed.
 		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {
 			c.refuse(amqp.AccessRefused("Login was refused using authentication mechanism %s. For details see the broker logfile.", ok.Mechanism).OnConnection())
 		}
@@ -247,7 +247,7 @@ func (c *connection) admit(ctx context.Context, user, password string) error {
 	return c.server.metadata.Authenticate(ctx, user, password, c.socket.RemoteAddr())
 }
 
-// tune agrees on the limits of the connection.
+// tune negotiates the limits of the connection.
 func (c *connection) tune() error {
 	config := c.server.config
 	offer := &amqp.ConnectionTune{
@@ -272,8 +272,8 @@ func (c *connection) tune() error {
 	return nil
 }
 
-// negotiate returns the limits that both sides keep to. A client's 0 means that it has no
-// limit of its own.
+// negotiate returns the limits that both sides must obey. A value of 0 from the client means that
+// the client has no limit of its own.
 func negotiate(offer *amqp.ConnectionTune, ok *amqp.ConnectionTuneOk) (channelMax uint16, frameMax uint32, refusal *amqp.Error) {
 	channelMax, frameMax = cmp.Or(ok.ChannelMax, offer.ChannelMax), cmp.Or(ok.FrameMax, offer.FrameMax)
 	const refused = "negotiated %s = %d is %s than the %s allowed value (%d)"

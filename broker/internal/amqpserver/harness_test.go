@@ -60,7 +60,7 @@ func newTestServer(state *topology.State, g Group) *Server {
 	})
 }
 
-// openingFrames returns the frames that open a connection, without heartbeats, and channel 1.
+// openingFrames returns the frames that open a connection without heartbeats, and then channel 1.
 func openingFrames() []byte { return openingFramesWith(0) }
 
 func openingFramesWith(heartbeat uint16) []byte { return openingFramesOf(nil, heartbeat) }

@@ -26,7 +26,7 @@ type heartbeat struct {
 	quiet          int           // beats since something was received; owned by the timer
 }
 
-// start begins the heartbeats that were agreed on, if any were.
+// start starts the heartbeats, unless the handshake disabled them.
 func (h *heartbeat) start(c *connection) {
 	if c.session.heartbeat == 0 {
 		return
@@ -37,7 +37,7 @@ func (h *heartbeat) start(c *connection) {
 	h.mu.timer = time.AfterFunc(pulse.Within(h.period), func() { h.beat(c) })
 }
 
-// beat runs on a timer's goroutine, one at a time.
+// beat runs on a timer's goroutine. Calls never overlap.
 func (h *heartbeat) beat(c *connection) {
 	if c.outbox.hasLeft() {
 		return // Keep the connection: its last publishes may be waiting for an alarm to end.

@@ -72,13 +72,13 @@ func (h *heldMemory) removeHuge(size int) {
 // holding is a connection's part of heldMemory.
 type holding struct {
 	bytes        atomic.Int64
-	partial      atomic.Int64  // the part of bytes that is in partly received contents
+	partial      atomic.Int64  // how much of the field bytes is in partly received contents
 	lastProgress atomic.Int64  // when touch was called, since processStart
 	contents     atomic.Int64  // announced sizes of the large contents being received
-	reserved     atomic.Int64  // the part of contents that has a reservation
+	reserved     atomic.Int64  // how much of the field contents has a reservation
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
-	receives progress // records when arrived last grew; guarded by heldMemory.closing
+	receives progress // records when the field arrived last grew; guarded by heldMemory.closing
 }
 
 // processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
@@ -93,8 +93,8 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since count last grew by least or more. If counts is false, the
-// measurement restarts.
+// stalledFor returns the time since count last grew by the amount "least" or more. If the argument
+// "counts" is false, the measurement restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
@@ -114,7 +114,7 @@ func (c *connection) hold(n int) {
 type holder struct {
 	conn  *connection
 	bytes int64 // not counting reserved bytes
-	quiet bool  // nothing has come for quietTime in the middle of a message
+	quiet bool  // nothing has arrived for quietTime in the middle of a message
 }
 
 // closeHolders closes connections until held memory is within its limit. It closes connections that
@@ -156,7 +156,7 @@ func (s *Server) closeHolders() {
 		}
 		all -= h.bytes
 		if h.conn.outbox.unread() > maxControlBytes/2 {
-			h.conn.abort(errUnread) // It wouldn't read connection.close either.
+			h.conn.abort(errUnread) // The client wouldn't read connection.close either.
 			continue
 		}
 		h.conn.fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.limit))

@@ -104,10 +104,10 @@ func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 					c.write(t, hold(c, channel))
 				}
 				if code := c.closedWith(); code != 506 {
-					t.Errorf("the connection that holds most was closed with code %d, want 506", code)
+					t.Errorf("the connection that holds the most memory was closed with code %d, want 506", code)
 				}
 				if list := s.connections.list(); len(list) != 2 || list[0].state.Load()+list[1].state.Load() != connClosing {
-					t.Error("the other connection is not running any more")
+					t.Error("the other connection was closed too, want it running")
 				}
 				expectNothingHeld(t, s, c, other)
 				if len(g.ops) > 0 {
@@ -200,12 +200,12 @@ func TestLargeMessagesWaitForMemory(t *testing.T) {
 		}()
 		<-time.After(quietTime / 2)
 		if sent > 0 || len(g.ops) > 0 {
-			t.Errorf("%d messages are read while there is no room", sent)
+			t.Errorf("the server read %d messages although it had no memory for them, want 0", sent)
 		}
 		first.write(t, rest)
 		synctest.Wait()
 		if sent != 3 || len(g.ops) != 4 {
-			t.Errorf("%d waiting messages were sent and %d arrived in all, want 3 and 4", sent, len(g.ops))
+			t.Errorf("the second client sent %d messages and the group received %d in total, want 3 and 4", sent, len(g.ops))
 		}
 
 		// A client that stops sending is closed, so that the others can proceed.
@@ -249,23 +249,23 @@ func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 			synctest.Wait()
 		}
 		if waits[0] || !waits[1] || !waits[2] {
-			t.Errorf("the writers wait: %v, want all but the first", waits)
+			t.Errorf("waiting writers = %v, want all but the first", waits)
 		}
 		writers[0].freeBody()
 		synctest.Wait()
 		if waits[1] || !waits[2] {
-			t.Errorf("after the first body is written the writers wait: %v, want only the third", waits)
+			t.Errorf("after the first body is written, waiting writers = %v, want only the third", waits)
 		}
 		writers[1].buffer, writers[1].large.timeout = []byte("never read"), bodyTime
 		go writers[1].flush()
 		<-time.After(bodyTime / 2)
 		if n := s.held.bodies.awaited.Load(); n != 1 {
-			t.Errorf("%d writers wait before a write has blocked for bodyTime, want 1", n)
+			t.Errorf("before a write has blocked for bodyTime, %d writers are waiting, want 1", n)
 		}
 		<-time.After(2 * bodyTime)
 		synctest.Wait()
 		if waits[2] {
-			t.Error("the last writer still waits")
+			t.Error("the last writer is still waiting, want it to proceed")
 		}
 	})
 }

@@ -11,7 +11,7 @@ const (
 	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
 	// the socket, so that even a client that never reads notices.
 	noticeTime = time.Second
-	// maxLateBytes bounds the bytes accepted in that time, when groups apply no back-pressure.
+	// maxLateBytes bounds the bytes accepted during noticeTime, when groups apply no back-pressure.
 	maxLateBytes = 256 << 10
 )
 

@@ -9,7 +9,7 @@ import (
 // The handler of an AMQP method class.method is called classMethod: basic.nack is
 // handled by basicNack.
 
-// frame handles one frame of an open channel. With an error it returns the method that caused it.
+// frame handles one frame of an open channel. On error it also returns the method that failed.
 // Publishes and acks are parsed in place, without an allocation.
 func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, error) {
 	switch f.Type {

@@ -43,7 +43,7 @@ type segment struct{ control, deliveries int }
 // nothing.
 func (out *outgoing) Len() int { return len(out.deliveries) }
 
-// At returns where the body of the i-th delivery is, false for a cancel-ok.
+// At returns the location of the i-th delivery's body, or false for a cancel-ok.
 func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
 	d := &out.deliveries[i]
 	if d.cancelOk {
@@ -82,8 +82,8 @@ func (out *outgoing) trim() {
 // guards the conditions that block the reader (backpressure.go), because the same events wake
 // reader and writer: groups confirm, and the writer writes.
 //
-// Control frames and cancel-oks are bounded in bytes, by not reading the client that
-// causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
+// Control frames and cancel-oks are bounded in bytes: the broker stops reading from the client
+// that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
 type outbox struct {
 	mu struct {
 		sync.Mutex

@@ -23,7 +23,7 @@ type permitCache struct {
 	granted map[permit]struct{}
 }
 
-// checkAccess returns nil if the connection's user has a permission, else a 403.
+// checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
 func (c *connection) checkAccess(s *topology.State, action topology.Action, kind topology.ResourceKind, name string) *amqp.Error {
 	cache := &c.permits
 	if version := s.AccessVersion(); version != cache.version || len(cache.granted) >= maxPermits {

@@ -2,8 +2,8 @@ package amqpserver
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// basicQos sets the prefetch of the channel's next consumers or, with global=true,
-// the one that all consumers of the channel share.
+// basicQos sets the prefetch for consumers that the channel creates later. With global=true it
+// sets the prefetch that all consumers of the channel share.
 func (ch *channel) basicQos(m *amqp.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return amqp.NotImplemented("prefetch_size!=0 (%d)", m.PrefetchSize)
@@ -36,8 +36,8 @@ type sharedPrefetch struct {
 	parked []delivery
 }
 
-// set changes the limit, 0 for none. unacked is the number of the channel's unacked
-// deliveries, which counts when the first limit is set. REQUIRES: outbox's mu held.
+// set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
+// deliveries. It is used only when the first limit is set. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 	if s.limit == 0 {
 		s.sent = unacked

@@ -27,7 +27,7 @@ func TestCheckExpiration(t *testing.T) {
 			got = e.Text
 		}
 		if got != want {
-			t.Errorf("%q: %q, want %q", s, got, want)
+			t.Errorf("checkExpiration(%q) = %q, want %q", s, got, want)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestValidExpirationsAreEncodedInTheEnqueueOp(t *testing.T) {
 		got := queueargs.AppendPublish(nil, []entry.QueueID{1}, nil, nil, properties, 9)
 		enqueue := queue.AppendEnqueueExpiring(nil, want, []entry.QueueID{1}, entry.ContentSize(0, 0, len(properties), 9))
 		if want := entry.AppendContentHead(enqueue, nil, nil, properties); !slices.Equal(got, want) {
-			t.Errorf("%s: % x, want % x", text, got, want)
+			t.Errorf("expiration %s: the op is % x, want % x", text, got, want)
 		}
 	}
 }

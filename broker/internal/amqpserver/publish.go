@@ -246,7 +246,7 @@ func (ch *channel) assemble() {
 	}
 }
 
-// grow makes room for the next n bytes, which the field got already counts. It doubles the
+// grow makes room for the next n bytes, which in.got already includes. It doubles the
 // capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
 // four times the body's size. The announced size is not allocated up front, because the client may
 // never send that much.

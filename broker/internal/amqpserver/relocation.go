@@ -32,7 +32,7 @@ const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
 type relocations struct {
-	// adopted is a value of Metadata.Relocations. All publishes routed before that value are submitted.
+	// adopted is a value of Metadata.Relocations. All publishes routed at lower values are submitted.
 	adopted atomic.Uint64
 	// idle is set while no publish is buffered. The next publish is routed only after idle is
 	// cleared. committing counts the transactions being submitted.
@@ -309,7 +309,7 @@ func (c *connection) followRoute(r *route) *route {
 		if !next.relocating || !c.awaitRelocation(next.relocations) {
 			return &next
 		}
-		next.relocations = 0 // Look again.
+		next.relocations = 0 // Force another check.
 		r = &next
 	}
 	return r
@@ -332,7 +332,7 @@ func (tx *transaction) followQueues(c *connection) {
 			}
 		}
 		if held && c.awaitRelocation(tx.relocations) {
-			tx.relocations = 0 // Look again.
+			tx.relocations = 0 // Force another check.
 		}
 	}
 }

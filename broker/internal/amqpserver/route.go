@@ -23,8 +23,8 @@ type route struct {
 	relocations   uint64 // Metadata.Relocations before the route was computed or last checked
 	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
-	// byHeaders says that the route depends on each message's headers. targets is unused
-	// then.
+	// byHeaders says that the route depends on each message's headers. If it is set, targets is
+	// unused.
 	byHeaders bool
 	fanout    uint64          // number of queues
 	counts    *exchangeCounts // nil if the exchange isn't counted

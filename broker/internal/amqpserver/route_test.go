@@ -45,7 +45,7 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 		c.routes.forget(c)
 	}
 	if n := s.routes.Load(); n != 0 {
-		t.Errorf("%d bytes are counted when there are no routes", n)
+		t.Errorf("%d bytes are counted after all routes were dropped, want 0", n)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	}
 }
 
-// Without the HTTP API, CountExchanges is never called to clean up.
+// If nobody uses the HTTP API, CountExchanges is never called, so it can't do the cleanup.
 func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	s := newTestServer(topology.New(), nil)
 	for i := range 3 * fewExchanges {
@@ -119,6 +119,6 @@ func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	list := []httpapi.Exchange{{Vhost: "/"}, {Vhost: "/", Name: "amq.topic"}}
 	s.CountExchanges(list)
 	if list[0].MessageStats.PublishIn != 3*fewExchanges || list[1].MessageStats.PublishIn != 0 || s.exchanges.size.Load() != 1 {
-		t.Errorf("the exchanges are %+v, %d with counters; want all publishes on the first, and 1 with counters", list, s.exchanges.size.Load())
+		t.Errorf("the exchanges are %+v, and %d have counters; want all publishes on the first exchange, and counters for 1", list, s.exchanges.size.Load())
 	}
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
-// that the client copied from another message. more holds the routing keys from CC and BCC, bcc
-// only the keys from BCC. Few publishes have any of these headers.
+// that the client copied from another message. The result "more" holds the routing keys from CC and
+// BCC, and "bcc" holds only the keys from BCC. Few publishes have any of these headers.
 func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
 	var p amqp.Properties
 	if err := p.Parse(properties); err != nil {
@@ -21,9 +21,9 @@ func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties
 	return p.Append(nil), more, bcc, nil
 }
 
-// withBCC returns the properties as the log keeps them: with the BCC keys, which route the
-// message's dead letter. It leaves the keys out while the cluster has a broker of release
-// 0.2.0, which would send them to consumers.
+// withBCC returns the properties as the log stores them: with the BCC keys, which are used for
+// routing if the message is dead-lettered. It omits the keys while the cluster has a broker of
+// release 0.2.0, which would send them to consumers.
 func (c *connection) withBCC(properties []byte, bcc []string) []byte {
 	if len(bcc) == 0 || c.server.metadata.FormatLevel() < 2 {
 		return properties

@@ -19,7 +19,7 @@ func TestBCCKeysAreStoredOnlyWhenAllBrokersHideThem(t *testing.T) {
 		s.metadata = &backendAtLevel{level: level}
 		stored := newPublisher(s).withBCC([]byte{0, 0}, []string{"secret"})
 		if got := bytes.Contains(stored, []byte("secret")); got != want {
-			t.Errorf("format level %d: the keys are stored: %t, want %t", level, got, want)
+			t.Errorf("format level %d: keys stored = %t, want %t", level, got, want)
 		}
 	}
 }

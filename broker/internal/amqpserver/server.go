@@ -34,7 +34,7 @@ type Config struct {
 	MaxConnections   int             // 0 for no limit
 	Sockets          *sockets.Limit  // limits all sockets, even before login; nil for no limit
 	MaxHeld          int64           // bytes of unfinished messages and open transactions; default 256 MiB
-	Slots            int             // connections that work at a time; 0 for the default of slots.New
+	Slots            int             // how many connections may run at a time; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	Logger           *slog.Logger
 	Cluster          Cluster
@@ -53,7 +53,7 @@ type Config struct {
 // Cluster is the server's view of the other brokers. Its methods must not block.
 type Cluster interface {
 	// ClientAddresses returns the URLs of the cluster's brokers for a client at an address. It
-	// returns none for a standalone broker.
+	// returns no URLs for a standalone broker.
 	ClientAddresses(client net.Addr) []any
 	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
 	UseElsewhere(topology.LimitOf) topology.Use
@@ -85,7 +85,7 @@ type Server struct {
 	routes         atomic.Int64 // bytes in the route caches of all connections
 	exchanges      countedExchanges
 	refusedAt      atomic.Int64 // when a refused socket was last logged, in Unix seconds
-	// The numbers of channels and consumers so far.
+	// The number of channels and of consumers created so far.
 	channels, consumers atomic.Uint64
 
 	mu struct {
@@ -163,7 +163,7 @@ func (s *Server) Serve(l net.Listener) error {
 		if errors.Is(err, net.ErrClosed) || !errors.As(err, &temporary) {
 			return fmt.Errorf("accept: %w", err)
 		}
-		// Most likely there are no file descriptors left: wait for some.
+		// Most likely no file descriptors are left. Wait until some are freed.
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 		s.log.Warn("accept failed", "err", err, "again in", pause)
 		timer := time.NewTimer(pause)
@@ -233,7 +233,7 @@ func (s *Server) newConnection(socket net.Conn) *connection {
 }
 
 // Stop closes the listeners, closes every connection with 320 CONNECTION_FORCED and
-// reason, and waits until all have ended. When ctx ends first it closes their sockets. It
+// reason, and waits until all have ended. If ctx ends first, Stop closes their sockets. It
 // does not wait for clients to close the sockets of connections that have ended.
 func (s *Server) Stop(ctx context.Context, reason string) {
 	defer s.closingSockets.close()
@@ -259,8 +259,8 @@ func (s *Server) Stop(ctx context.Context, reason string) {
 		c.abort(context.Cause(ctx))
 	}
 	s.closeHandshakes()
-	// Only a group's loop can still hold a connection up, if the disk hangs. A broker
-	// that can't stop is worse than one that leaves a goroutine behind.
+	// Now a connection can only be blocked by a group's loop, if the disk hangs. A broker
+	// that can't stop is worse than one that leaks a goroutine.
 	timeout := time.NewTimer(closeTimeout)
 	defer timeout.Stop()
 	select {

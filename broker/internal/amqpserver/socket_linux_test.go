@@ -105,13 +105,13 @@ func TestLapinMayBeSilentWhileItIsBlocked(t *testing.T) {
 	address := serveBlocked(t, s)
 	opening := openingFramesOf(amqp.Table{"product": "lapin"}, 1)
 	_, living := blockedPublisher(t, s, address, opening)
-	for range 2 { // Two rounds surely last longer than the live client's heartbeat timeout.
+	for range 2 { // Two rounds always take longer than the live client's heartbeat timeout.
 		_, lost := blockedPublisher(t, s, address, opening)
 		loseHost(t, lost)
-		expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)
+		expectSoon(t, "the client on an unreachable host to be dropped", lost.outbox.hasLeft)
 	}
 	if living.outbox.hasLeft() {
-		t.Error("a living client was dropped, want it kept")
+		t.Error("a live client was dropped, want it kept")
 	}
 }
 
@@ -136,11 +136,11 @@ func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 	deaf.outbox.sendFrames(flood)
 	expectSoon(t, "the buffer to fill", func() bool { return inspect(lost.socket).unread >= mayBeFull })
 	loseHost(t, lost)
-	expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)
+	expectSoon(t, "the client on an unreachable host to be dropped", lost.outbox.hasLeft)
 	expectSoon(t, "a silent client to be dropped", sending(nil).outbox.hasLeft)
 	for name, c := range map[string]*connection{"sends heartbeats": beating, "can't send": stuck, "can't send and doesn't read": deaf} {
 		if c.outbox.hasLeft() || c.state.Load() != connRunning {
-			t.Errorf("a living client that %s was dropped, want it kept", name)
+			t.Errorf("a live client that %s was dropped, want it kept", name)
 		}
 	}
 	s.Block("")

@@ -11,9 +11,9 @@ import (
 //
 //  1. Before each write to the socket the writer reads the epoch. If it has changed, the
 //     deliveries in the buffer are taken out again (removeStale).
-//  2. For each delivery of an earlier epoch it asks the group's gateway who owns the
-//     message (stillOwned). Owned: it is written. Reassigned: it is skipped. Unknown: it is
-//     held back, as are later deliveries to that consumer. Other frames are sent.
+//  2. For each delivery of an earlier epoch it asks the group's gateway who owns the message
+//     (stillOwned). An Owned delivery is written, and a Reassigned one is skipped. If the answer is
+//     Unknown, it is held back, as are later deliveries to that consumer. Other frames are sent.
 //  3. When the leader has answered the gateway, Server.RecheckStale wakes the writers, and
 //     they recheck the held-back deliveries (writeStale).
 //

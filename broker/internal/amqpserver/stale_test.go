@@ -167,7 +167,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	}
 	u.expectWritten("")
 	u.owner = gateway.Owned
-	u.expect("2 basic.cancel-ok") // The writer rechecks without being asked.
+	u.expect("2 basic.cancel-ok") // The writer rechecks without a call of recheckStale.
 
 	// Without stale deliveries cancel-ok is sent at once.
 	u.cancel(u.a)

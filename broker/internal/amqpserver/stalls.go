@@ -12,9 +12,9 @@ const (
 	checksPerHeartbeat = 5
 )
 
-// stalls watches a connection while it waits for this broker: for a group, the end of an alarm, or
-// memory. The socket isn't read then, so a disconnect would otherwise go unnoticed. The timer runs
-// only during a stall. Safe from any goroutine.
+// stalls watches a connection while it waits for this broker: for a group, for the end of an alarm,
+// or for memory. The socket isn't read then, so a disconnect would otherwise go unnoticed. The
+// timer runs only during a stall. Safe from any goroutine.
 type stalls struct {
 	mu struct {
 		sync.Mutex

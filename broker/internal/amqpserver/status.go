@@ -110,7 +110,7 @@ func (ch *channel) describe() httpapi.Channel {
 	d.Counters = ch.counts
 	d.Counters.Confirm = ch.confirms.confirmed
 	c.outbox.mu.Unlock()
-	// published is read after confirmed, so that it is never below it.
+	// Read published after confirmed, so that published is never the smaller value.
 	d.Unconfirmed = ch.confirms.published.Load() - confirmed
 	return d
 }

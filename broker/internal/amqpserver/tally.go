@@ -17,8 +17,8 @@ import (
 //	connections.mu.ended    of the connections that have ended
 //	Server.exchanges        by exchange
 //
-// The outbox's mutex guards the first three. The last has atomic counters, which all connections
-// share: they are updated once per batch.
+// The outbox's mutex guards the first three. Server.exchanges has atomic counters, which all
+// connections share. They are updated once per batch.
 
 // maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
 const maxTallied = 16

@@ -27,8 +27,8 @@ type chunk struct {
 // unacked maps a channel's delivery tags to its unacked deliveries. The writer adds
 // them, the reader takes them out.
 //
-// Tags ascend by one, so it is a list of chunks by tag/64. A chunk whose deliveries are
-// all settled is freed wherever it is in the list. One delivery that is never acked
+// Tags increase by one, so the map is a list of chunks indexed by tag/64. A chunk whose deliveries
+// are all settled is freed wherever it is in the list. One delivery that is never acked
 // therefore costs one chunk, and 8 bytes for every 64 deliveries after it.
 type unacked struct {
 	mu struct {
@@ -175,7 +175,7 @@ func (u *unacked) takeUpTo(tag uint64, fn func(uint64, unackedDelivery)) bool {
 	return true
 }
 
-// drop forgets everything. The groups requeue the messages when they hear that the
+// drop forgets all deliveries. The groups requeue the messages when they learn that the
 // channel is closed.
 func (u *unacked) drop() {
 	u.mu.Lock()

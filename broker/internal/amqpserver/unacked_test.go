@@ -57,7 +57,7 @@ func TestUnackedAgainstAModel(t *testing.T) {
 		}
 		takeUpTo(t, seed, &u, model, 0)
 		if len(u.mu.chunks) > 0 || len(model) > 0 {
-			t.Fatalf("seed %d: %d chunks and %d entries are left", seed, len(u.mu.chunks), len(model))
+			t.Fatalf("seed %d: %d chunks and %d entries are left, want none", seed, len(u.mu.chunks), len(model))
 		}
 	}
 }

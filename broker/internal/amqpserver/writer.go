@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// writeBytes is how much is gathered for one write to the socket.
+	// writeBytes is how many bytes are collected for one write to the socket.
 	writeBytes = 64 << 10
 	// maxPooledWrite is the largest capacity of a buffer that goes back to the pool.
 	maxPooledWrite = 256 << 10
@@ -214,9 +214,9 @@ func (w *writer) encode(d *delivery) error {
 	return nil
 }
 
-// unreadable handles a message whose body can't be read. If its queue was deleted
-// meanwhile, the message is skipped. Otherwise this broker's disk is damaged: the error
-// is logged, the client is told and the connection closed, which requeues the message.
+// unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
+// message is skipped. Otherwise this broker's disk is damaged: unreadable logs the error, reports
+// it to the client and closes the connection, which requeues the message.
 func (w *writer) unreadable(d *delivery, err error) error {
 	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
 		q := d.to.queue

@@ -161,7 +161,7 @@ func (m *bodyMemory) reclaim() {
 	}
 	defer m.watch()
 	if m.hasRoom() {
-		m.wakeNext() // The writer that was woken last may be blocked in a heartbeat.
+		m.wakeNext() // The most recently woken writer may be blocked while it sends a heartbeat.
 		return
 	}
 	m.writes.Lock()

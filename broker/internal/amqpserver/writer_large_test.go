@@ -140,14 +140,14 @@ func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 			}
 			client, done := writeLargeMessage(t, s, message, c.connect, c.frameMax)
 			if !bytes.Equal(readBody(t, client), body) {
-				t.Error("the client that reads at once got a wrong body")
+				t.Error("the client that reads immediately got the wrong body")
 			}
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
 			for i, client := range deaf {
 				if !bytes.Equal(readBody(t, client), body) {
-					t.Error("a client that reads late got a wrong body")
+					t.Error("a client that reads late got the wrong body")
 				}
 				if err := <-written[i]; err != nil {
 					t.Error(err)

@@ -121,7 +121,7 @@ func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, sele
 		}
 		now, later := slices.DeleteFunc(slices.Clone(groups), waits), slices.DeleteFunc(slices.Clone(groups), func(g entry.GroupID) bool { return !waits(g) })
 		if len(now) == 0 {
-			return backlogs, fmt.Errorf("%w: queues are on their way between groups %v in both directions: try again in a minute", httpapi.ErrRefused, groups)
+			return backlogs, fmt.Errorf("%w: queues are being relocated between groups %v in both directions: try again in a minute", httpapi.ErrRefused, groups)
 		}
 		some, err := s.capture(ctx, now, selected)
 		if backlogs = append(backlogs, some...); err != nil {

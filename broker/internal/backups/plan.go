@@ -24,7 +24,7 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
-	// dropsGuest is true if the default guest user will be deleted: the backup has no guest, and has
+	// dropsGuest is true if the default guest user will be deleted: the backup has no guest, but has
 	// another user that can manage users.
 	dropsGuest bool
 	// existing maps queues of the backup to their existing counterparts.
@@ -61,8 +61,8 @@ func (p *plan) check(difference *amqp.Error) {
 	p.kept++
 }
 
-// compare builds a plan by comparing the backup with the current topology. by is the restoring
-// user.
+// compare builds a plan by comparing the backup with the current topology. The argument "by" is
+// the restoring user.
 func compare(wanted, now *topology.State, by string) *plan {
 	p := &plan{existing: make(map[*topology.Queue]*topology.Queue)}
 	for _, v := range wanted.Vhosts() {
@@ -87,7 +87,7 @@ func compare(wanted, now *topology.State, by string) *plan {
 }
 
 // missing returns the wanted objects that don't exist now. For an object that exists but differs,
-// it records conflict's text, unless that is empty. All other objects count as kept.
+// it records the text that conflict returns, unless it is empty. All other objects count as kept.
 func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
 	index := topology.ByKey(now)
 	for _, one := range wanted {
@@ -111,7 +111,7 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 	case !there, !same && !inUse: // An unused vhost, such as a new cluster's default, may be overwritten.
 		p.vhosts = append(p.vhosts, v)
 	case existing.DefaultQueueType != v.DefaultQueueType:
-		p.conflict("vhost %q has another default queue type", v.Name)
+		p.conflict("vhost %q has a different default queue type", v.Name)
 	default:
 		p.kept++
 	}
@@ -153,7 +153,7 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 		case same(existing, u), u.Name == by:
 			p.kept++
 		default:
-			p.conflict("user %q has another password or other tags", u.Name)
+			p.conflict("user %q has a different password or different tags", u.Name)
 		}
 	}
 	// Create managers first. Otherwise guest might be the only manager and could not be demoted.
@@ -163,7 +163,7 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 		if one.User == by {
 			return ""
 		}
-		return fmt.Sprintf("user %q has other permissions in vhost %q", one.User, one.Vhost)
+		return fmt.Sprintf("user %q has different permissions in vhost %q", one.User, one.Vhost)
 	})
 }
 

@@ -39,8 +39,8 @@ func TestPlanRestoresUsers(t *testing.T) {
 		{what: "only guest", by: "guest"},
 		{what: "guest is no longer an administrator", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
 		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
-		{what: "the restoring user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
-		{what: "another user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
+		{what: "the restoring user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
+		{what: "another user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
 		{what: "guest was changed in the target cluster", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
 	} {
 		now := withUsers(t, r.now)
@@ -52,7 +52,7 @@ func TestPlanRestoresUsers(t *testing.T) {
 			ops = topology.AppendPutUser(ops, u)
 		}
 		if !slices.Equal(names, strings.Fields(r.users)) || p.dropsGuest != r.dropsGuest {
-			t.Errorf("%s: the plan puts %q, drops guest: %v; want %q, %v", r.what, names, p.dropsGuest, r.users, r.dropsGuest)
+			t.Errorf("%s: the plan writes the users %q with dropsGuest = %v; want %q, %v", r.what, names, p.dropsGuest, r.users, r.dropsGuest)
 		}
 		if all := strings.Join(p.conflicts, "; "); (all == "") != (r.conflict == "") || !strings.Contains(all, r.conflict) {
 			t.Errorf("%s: the conflicts are %q, want %q", r.what, all, r.conflict)
@@ -85,9 +85,9 @@ func TestPlanRestoresRules(t *testing.T) {
 		conflicts int
 	}{
 		{what: "no rule exists yet", new: 5},
-		{what: "all", now: backup, kept: 5},
+		{what: "all rules exist already", now: backup, kept: 5},
 		{
-			what: "others", conflicts: 3, new: 2,
+			what: "three rules exist with different values", conflicts: 3, new: 2,
 			now: topology.AppendPutTopicPermission(topology.AppendPutParameter(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 6), topology.Parameter{Name: "g", Value: "2"}), topology.TopicPermission{User: topology.Guest, Vhost: "/", Exchange: "x"}),
 		},
 	} {

@@ -105,7 +105,7 @@ func (j *restoration) run(ctx context.Context, r *backup.Reader) error {
 	return j.grantAccess(ctx)
 }
 
-// declare makes vhosts, exchanges and queues.
+// declare creates vhosts, exchanges and queues.
 func (j *restoration) declare(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for _, v := range j.plan.vhosts {

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// rules are limits, parameters and topic permissions that a restore has to make.
+// rules holds the limits, parameters and topic permissions that a restore must create.
 type rules struct {
 	limits     []limit
 	parameters []topology.Parameter
@@ -33,18 +33,18 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 			case most == limits[name]:
 				p.kept++
 			default:
-				p.conflict("%q has another limit %s", of.Name, name)
+				p.conflict("%q has a different value for the limit %s", of.Name, name)
 			}
 		}
 	}
 	p.rules.parameters = missing(p, wanted.Parameters(), now.Parameters(), func(one topology.Parameter) string {
-		return fmt.Sprintf("parameter %q has another value", one.Name)
+		return fmt.Sprintf("parameter %q has a different value", one.Name)
 	})
 	p.rules.topics = missing(p, wanted.TopicPermissions(), now.TopicPermissions(), func(one topology.TopicPermission) string {
 		if one.User == by {
 			return ""
 		}
-		return fmt.Sprintf("user %q has another topic permission in vhost %q", one.User, one.Vhost)
+		return fmt.Sprintf("user %q has a different topic permission in vhost %q", one.User, one.Vhost)
 	})
 }
 
@@ -61,7 +61,7 @@ func (r *rules) ofUsers(c *changes) {
 }
 
 // ofVhosts adds the vhost limits and parameters. It runs after the queues are created, because
-// their number may exceed a limit.
+// the number of queues may exceed a limit.
 func (r *rules) ofVhosts(c *changes) {
 	for _, l := range r.limits {
 		if !l.of.User {

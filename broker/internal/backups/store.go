@@ -1,5 +1,5 @@
 // Package backups makes backups of the running cluster, and restores them. Package internal/backup
-// has their format.
+// defines their format.
 //
 //	backup   1. capture all queue groups, each at one committed index   bodies.Source.Backlog
 //	         2. then the topology, so that no captured queue lacks its record

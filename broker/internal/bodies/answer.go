@@ -22,12 +22,12 @@ type answer struct {
 	last    *gateway.Message // the latest piece
 	done    bool
 	err     error
-	// progress has a token when a piece came or the answer ended.
+	// progress is signalled when a piece arrives or the answer ends.
 	progress chan struct{}
 }
 
-// ask sends a request and waits for its whole answer. size is the answer's size, or 0 if the pieces
-// give it. timeout bounds the wait for each piece.
+// ask sends a request and waits for its whole answer. size is the answer's size, or 0 if the size
+// comes with the pieces. timeout bounds the wait for each piece.
 func (s *Source) ask(ctx context.Context, to string, request *gateway.Message, size int, timeout time.Duration) (*answer, error) {
 	a := &answer{from: to, request: request, size: size, bytes: make([]byte, 0, size), progress: make(chan struct{}, 1)}
 	s.mu.Lock()
@@ -84,7 +84,7 @@ func (s *Source) Receive(from string, m *gateway.Message) {
 	}
 }
 
-// signal wakes the goroutine that waits in ask. REQUIRES: Source.mu held, not done.
+// signal wakes the goroutine that waits in ask. REQUIRES: Source.mu is held, and a.done is false.
 func (a *answer) signal(done bool, err error) {
 	a.done, a.err = done, err
 	select {
@@ -93,8 +93,8 @@ func (a *answer) signal(done bool, err error) {
 	}
 }
 
-// LinkBroken fails the requests to a broker, since their answers may be lost. It also closes the
-// backlogs that the broker reads here.
+// LinkBroken fails the pending requests to a broker, since their answers may be lost. It also
+// closes the local backlogs that the other broker is reading.
 func (s *Source) LinkBroken(peer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -44,21 +44,21 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 		pieces []*gateway.Message
 		want   error
 	}{
-		"whole":    {[]*gateway.Message{first, second}, nil},
-		"a gap":    {[]*gateway.Message{second}, errLinkBroken},
-		"too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, errLinkBroken},
-		"gone":     {[]*gateway.Message{first, gateway.NewFailedPiece(request, log.ErrNotFound)}, log.ErrNotFound},
-		"failed":   {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
+		"all pieces arrive":          {[]*gateway.Message{first, second}, nil},
+		"the first piece is missing": {[]*gateway.Message{second}, errLinkBroken},
+		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, errLinkBroken},
+		"a message was deleted":      {[]*gateway.Message{first, gateway.NewFailedPiece(request, log.ErrNotFound)}, log.ErrNotFound},
+		"the peer's disk fails":      {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
 	} {
 		s := scriptedSource(func(*gateway.Message) []*gateway.Message { return c.pieces })
 		got, err := s.fetchFrom(t.Context(), "b2", 1, refs)
 		if !errors.Is(err, c.want) || err == nil && fmt.Sprintf("%s", got) != "[a bcd]" {
-			t.Errorf("%s: got %q and error %v, want error %v, or else a and bcd", name, got, err, c.want)
+			t.Errorf("%s: fetchFrom = %q, %v; want error %v, and the bodies a and bcd if the error is nil", name, got, err, c.want)
 		}
 	}
 }
 
-// Regression: the error wrapped nil, and so named no cause.
+// Regression: the error wrapped nil, so it did not state a cause.
 func TestABacklogWithoutItsSizeIsMalformed(t *testing.T) {
 	s := scriptedSource(func(m *gateway.Message) []*gateway.Message { return []*gateway.Message{gateway.NewPiece(m, 0, 0, nil)} })
 	if _, err := s.captureElsewhere(t.Context(), 1, 1, topology.Selection{}); !errors.Is(err, gateway.ErrMalformed) {

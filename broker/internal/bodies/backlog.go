@@ -28,7 +28,7 @@ type Backlog interface {
 }
 
 const (
-	// backlogBytes is about how much Next returns.
+	// backlogBytes is the approximate number of bytes that Next returns.
 	backlogBytes = 512 << 10
 	// leaderTimeout is how long Backlog waits for a group's leader.
 	leaderTimeout = 15 * time.Second
@@ -42,7 +42,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topolog
 	if w == nil {
 		return nil, fmt.Errorf("no gateway to group %d", id)
 	}
-	// Commit an empty entry. A copy that has applied it has all earlier commits.
+	// Commit an empty entry. A copy that has applied this entry also has all earlier commits.
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	o, err := w.SubmitAndWait(waiting, raftgroup.TakeOps())

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// maxFetches is how many fetches a broker makes at a time, and how many it serves. It
+	// maxFetches limits a broker's concurrent outgoing fetches, and also its incoming ones. It
 	// bounds the memory that they take.
 	maxFetches = 8
-	// maxFetchBytes bounds the bodies of one fetch, except for a single larger one.
+	// maxFetchBytes bounds the total size of the bodies in one fetch. A single body may be larger.
 	maxFetchBytes = 1 << 20
 	// pieceTimeout is how long a fetch waits for the next piece before it asks another broker.
 	pieceTimeout = time.Second
@@ -27,7 +27,7 @@ const (
 )
 
 var (
-	errNoBody = errors.New("broker: no broker that has the message sent it in time")
+	errNoBody = errors.New("broker: timed out fetching the message from the brokers that have it")
 	// errLinkBroken is returned when a link is currently unusable.
 	errLinkBroken     = errors.New("broker: the link is broken")
 	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")

@@ -30,7 +30,7 @@ func buffersFor(size int) *sync.Pool {
 }
 
 // Reader reads the contents of delivered messages, for one goroutine. It keeps the entry
-// that it read last: neighbours in a queue are neighbours in an entry.
+// that it read last, because consecutive messages of a queue are usually in the same entry.
 type Reader struct {
 	source  *Source
 	context context.Context
@@ -38,8 +38,8 @@ type Reader struct {
 	group   entry.GroupID
 	index   uint64 // log index of payload; 0 for none
 	payload []byte
-	buffer  []byte // backs payload if this reader read it from the log
-	// upcoming lists the deliveries that will be read next, starting at index passed.
+	buffer  []byte // the storage of payload, if this reader read it from the log
+	// upcoming lists the deliveries that will be read next. The field passed is the next one's index.
 	upcoming gateway.UpcomingBodies
 	passed   int
 	// fetched holds the bodies from the last fetch, and fetchedOf is their group.

@@ -24,7 +24,7 @@ const (
 	keepAliveInterval = 20 * time.Second
 )
 
-var errBacklogClosed = errors.New("broker: the copy was given up")
+var errBacklogClosed = errors.New("broker: the backlog was closed")
 
 // captureElsewhere asks the brokers that have a copy of a group, the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
@@ -108,8 +108,8 @@ type served struct {
 	idle    *time.Timer
 }
 
-// ServeCopy answers another broker that reads a backlog here. It reads the disk and waits for the
-// link on a goroutine of its own.
+// ServeCopy answers a request from another broker that is reading a local backlog. It reads the
+// disk and waits for the link on a separate goroutine.
 func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	key, r := servedKey{to, m.Call}, m.CopyRequest()
 	switch {

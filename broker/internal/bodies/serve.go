@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// pieceBytes is the most body bytes in one message.
+	// pieceBytes is the maximum number of body bytes in one piece.
 	pieceBytes = 512 << 10
 	// roomPoll is the polling interval for room on a busy link.
 	roomPoll = 2 * time.Millisecond

@@ -51,7 +51,7 @@ func (s *sharedEntries) payload(from *queuegroup.Group, index uint64) []byte {
 }
 
 func (s *sharedEntries) find(from *queuegroup.Group, index uint64) *sharedEntry {
-	const groupDistance = 397 // It keeps groups at similar indexes apart.
+	const groupDistance = 397 // This offset keeps groups with similar indexes in different slots.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := &s.slots[(index+uint64(from.ID())*groupDistance)%sharedSlots]

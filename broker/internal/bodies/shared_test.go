@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// countedLog has entries that hold the lowest byte of their index.
+// countedLog is a fake log that counts reads. Each entry holds the lowest byte of its index.
 type countedLog struct {
 	queuegroup.Bodies
 	reads int

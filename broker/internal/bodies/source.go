@@ -38,7 +38,7 @@ type Config struct {
 	Peers Peers
 }
 
-// Peers are the other brokers.
+// Peers gives access to the other brokers.
 type Peers interface {
 	gateway.Remote
 	// ReachableCopies returns the reachable brokers that have a copy of a group.

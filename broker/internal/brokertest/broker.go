@@ -58,8 +58,8 @@ func StopBroker(t testing.TB, b *broker.Broker) {
 }
 
 // FreeAddress returns a loopback address that is reserved until the test ends, even while its
-// broker is stopped. It binds the UDP port with the same number as a lock against other tests and
-// processes. Its ports are lower than both the ephemeral ports and package freeport's ports.
+// broker is stopped. As a lock against other tests and processes, it binds the UDP port with the
+// same number. Its ports are lower than both the ephemeral ports and package freeport's ports.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	const lowest, count = 7000, 3000

@@ -53,7 +53,7 @@ func (c Client) Bind(queue, key, exchange string) {
 	}
 }
 
-// Send sends without waiting for an answer.
+// Send publishes a message without waiting for a confirm.
 func (c Client) Send(exchange, key string, p amqp091.Publishing) {
 	c.T.Helper()
 	if err := c.PublishWithContext(c.T.Context(), exchange, key, false, false, p); err != nil {
@@ -143,7 +143,7 @@ func (c Client) PublishConfirmed(queue string, messages ...amqp091.Publishing) {
 		confirmation, err := c.PublishWithDeferredConfirmWithContext(c.T.Context(), "", queue, false, false, m)
 		Must(c.T, err)
 		if ok, err := confirmation.WaitContext(c.T.Context()); !ok || err != nil {
-			c.T.Fatalf("not confirmed: %v", err)
+			c.T.Fatalf("a publish was not confirmed: %v", err)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// Cluster is the brokers b1…bN, each with its own directory and ports, over a real backbone.
+// Cluster runs the brokers b1…bN, each with its own directory and ports, over a real backbone.
 type Cluster struct {
 	T        testing.TB
 	Names    []string
@@ -52,7 +52,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		c.Configs[name] = config
 	}
 	t.Cleanup(func() {
-		for _, name := range c.Names { // The last brokers would wait seconds for a leader.
+		for _, name := range c.Names { // Otherwise the last brokers to stop would wait seconds for a leader.
 			c.Isolated[name] = true
 		}
 		c.Stop(c.Running()...)

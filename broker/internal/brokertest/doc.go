@@ -3,7 +3,7 @@
 //
 //	StartBroker, StartCluster   brokers on free loopback ports, stopped when the test ends
 //	Raw                         an AMQP client that sends and expects single frames
-//	Client                      a channel of amqp091-go whose every step must succeed
+//	Client                      an amqp091-go channel that fails the test on any error
 //	Request, Get                the HTTP API
 //	Eventually                  waits for a condition
 //

@@ -61,8 +61,8 @@ func Within(t testing.TB, limit time.Duration, what string, holds func() bool) {
 	}
 }
 
-// poll reports whether a condition holds within a limit. Its pauses grow, so that a long wait leaves
-// the processors to other tests.
+// poll reports whether a condition becomes true within a time limit. The polling interval grows, so
+// that a long wait leaves CPU time for other tests.
 func poll(limit time.Duration, holds func() bool) bool {
 	for began := time.Now(); !holds(); {
 		waited := time.Since(began)
@@ -96,8 +96,8 @@ func Numbers(n int) (bodies []string) {
 	return bodies
 }
 
-// Size returns short if the -short flag is set, and full otherwise. Race detector runs set that
-// flag.
+// Size returns the argument "short" if the -short flag is set, and "full" otherwise. Runs with the
+// race detector set that flag.
 func Size(full, short int) int {
 	if testing.Short() {
 		return short

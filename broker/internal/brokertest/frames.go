@@ -24,12 +24,12 @@ const ReplyTo = "amq.rabbitmq.reply-to"
 // WantsReply makes a publish a request with direct reply-to.
 func WantsReply(_ *amqp.BasicPublish, p *amqp.Properties) { p.ReplyTo = ReplyTo }
 
-// Requester consumes answers on channel 1.
+// Requester returns a client that consumes direct replies on channel 1.
 func Requester(t testing.TB, address string) *Raw {
 	t.Helper()
 	c := OpenChannelRaw(t, address)
 	if ok := Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: ReplyTo, ConsumerTag: "answers", NoAck: true}); ok.ConsumerTag != "answers" {
-		t.Fatalf("consume-ok is %+v, want the tag answers", ok)
+		t.Fatalf("consume-ok is %+v, want the consumer tag \"answers\"", ok)
 	}
 	return c
 }
@@ -45,7 +45,7 @@ func ExpectRequest(c *Raw, body string) string {
 	return p.ReplyTo
 }
 
-// ExpectReply expects a reply at a Requester.
+// ExpectReply checks the next reply that a client from Requester receives.
 func ExpectReply(c *Raw, body, name string) {
 	c.T.Helper()
 	if d, got := c.Delivery(); got != body || d.ConsumerTag != "answers" || d.RoutingKey != name || d.Exchange != "" || d.Redelivered {

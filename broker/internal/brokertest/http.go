@@ -31,7 +31,7 @@ func Try(t testing.TB, b *broker.Broker, as, method, path, body string) (int, st
 	return Fetch(t, as, method, "http://"+b.HTTPAddr().String()+"/api/"+path, body)
 }
 
-// Fetch is Try for a whole URL.
+// Fetch is like Try, but takes a full URL.
 func Fetch(t testing.TB, as, method, url, body string) (int, string) {
 	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -56,7 +56,7 @@ func Request(t testing.TB, b *broker.Broker, as, method, path, body string, want
 	t.Helper()
 	code, text := Try(t, b, as, method, path, body)
 	if !slices.Contains(want, code) {
-		t.Fatalf("%s %s %.1000s: %d %s, want %d", method, path, body, code, text, want)
+		t.Fatalf("%s %s %.1000s: got %d %s, want status %d", method, path, body, code, text, want)
 	}
 	return text
 }
@@ -94,13 +94,13 @@ func AwaitEmpty(t testing.TB, b *broker.Broker, queue string) {
 // AwaitFormed waits until a broker writes the newest formats and knows its cluster's members.
 func AwaitFormed(t testing.TB, b *broker.Broker) {
 	t.Helper()
-	Eventually(t, "the members and the newest format level", func() bool {
+	Eventually(t, "the broker to know the members and use the newest format level", func() bool {
 		status := Get[httpapi.Cluster](t, b, "cluster")
 		return status.FormatLevel == topology.FormatLevel && status.Brokers[0].State != ""
 	})
 }
 
-// AddUser creates or changes the user u, with the password u and permissions in the default vhost.
+// AddUser creates or changes the user "u", with the password "u" and permissions in the default vhost.
 func AddUser(t testing.TB, b *broker.Broker, configure, write, read string, tags ...string) {
 	t.Helper()
 	Request(t, b, Guest, "PUT", "users/u", fmt.Sprintf(`{"password":"u","tags":%q}`, strings.Join(tags, ",")), 201, 204)
@@ -128,7 +128,7 @@ func Decode[T any](t testing.TB, text string) (v T) {
 	return v
 }
 
-// MoveAll moves all messages as the command line does, starting over when a part fails.
+// MoveAll moves all messages as the command line does, and starts over when a request fails.
 func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 	for after := "0"; t.Context().Err() == nil; {
 		code, text := Try(t, b, Guest, "POST", "queues/%2f/"+from+"/messages/move", fmt.Sprintf(`{"to":%q,"after":%q}`, to, after))
@@ -155,7 +155,7 @@ func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 // AwaitDeleted waits until a queue has left a broker's registry and groups.
 func AwaitDeleted(t *testing.T, b *broker.Broker, name string) {
 	t.Helper()
-	Within(t, 2*Timeout, name+" is gone", func() bool { return !HasQueue(t, b, name) })
+	Within(t, 2*Timeout, name+" to be deleted", func() bool { return !HasQueue(t, b, name) })
 	_, err := OpenChannel(t, Dial(t, b.AMQPAddr().String())).QueueDeclarePassive(name, false, false, false, false, nil)
 	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != 404 {

@@ -35,11 +35,11 @@ func (c *Cluster) Reaches(at, name string) bool {
 	return m.Running && !m.DataLost
 }
 
-// Group returns a group as the broker "at" sees it. It waits if the status omits the group, as it does
-// while the group's loop is busy.
+// Group returns a group as the broker "at" sees it. The status omits a group while its loop is
+// busy, so Group waits until the group is listed.
 func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
 	c.T.Helper()
-	c.Eventually(fmt.Sprintf("group %d at %s", id, at), func() bool {
+	c.Eventually(fmt.Sprintf("group %d to appear in the status of %s", id, at), func() bool {
 		for _, g = range c.Status(at).Groups {
 			if g.ID == uint32(id) {
 				return true
@@ -61,7 +61,7 @@ func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 func (c *Cluster) Leader(g entry.GroupID, but ...string) (leader string) {
 	c.T.Helper()
 	names := c.Others(but...)
-	c.Eventually(fmt.Sprintf("a leader of group %d", g), func() bool {
+	c.Eventually(fmt.Sprintf("the brokers to agree on the leader of group %d", g), func() bool {
 		leader = c.Group(names[0], g).Leader
 		return slices.Contains(names, leader) && !slices.ContainsFunc(names[1:], func(name string) bool { return c.Group(name, g).Leader != leader })
 	})
@@ -127,7 +127,7 @@ func (c *Cluster) IsRemoved(name, at string) bool {
 	return c.Member(at, name).State == ""
 }
 
-// Remove removes a broker through b1, and waits until the broker has ended.
+// Remove removes a broker through b1, and waits until the removed broker has stopped.
 func (c *Cluster) Remove(name string) {
 	c.T.Helper()
 	c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)
@@ -152,7 +152,7 @@ func (c *Cluster) JoinAt(name, secret string, at ...string) {
 	c.Start(name)
 }
 
-// AwaitRemoval waits until b1 knows that a broker is removed, and that broker has ended.
+// AwaitRemoval waits until b1 knows that a broker is removed, and until that broker has stopped.
 func (c *Cluster) AwaitRemoval(name string) {
 	c.T.Helper()
 	c.Eventually(name+" to be removed", func() bool { return c.IsRemoved(name, "b1") })
@@ -160,7 +160,7 @@ func (c *Cluster) AwaitRemoval(name string) {
 		return
 	}
 	if err := <-c.Brokers[name].Failed(); !errors.Is(err, broker.ErrRemoved) {
-		c.T.Errorf("%s ends with %v, want ErrRemoved", name, err)
+		c.T.Errorf("%s stopped with %v, want ErrRemoved", name, err)
 	}
 	c.Stop(name)
 }

@@ -17,7 +17,7 @@ func PublishConfirmed(t testing.TB, ch *amqp091.Channel, queue string, body []by
 	}
 	confirm := ValueOf[*amqp091.DeferredConfirmation](t)(ch.PublishWithDeferredConfirm("", queue, false, false, amqp091.Publishing{DeliveryMode: 2, Body: body}))
 	if !confirm.Wait() {
-		t.Fatal("a publish was refused")
+		t.Fatal("a publish was nacked, want an ack")
 	}
 }
 
@@ -27,11 +27,11 @@ func Next(t *testing.T, deliveries <-chan amqp091.Delivery) amqp091.Delivery {
 	select {
 	case d, ok := <-deliveries:
 		if !ok {
-			t.Fatal("the channel closed")
+			t.Fatal("the channel closed, want a delivery")
 		}
 		return d
 	case <-time.After(longTimeout):
-		t.Fatal(BrokenPromise + "no delivery came")
+		t.Fatal(BrokenPromise + "timed out waiting for a delivery")
 	}
 	panic("unreachable")
 }
@@ -47,11 +47,11 @@ func DeadLettering(arguments amqp091.Table) amqp091.Table {
 	return table
 }
 
-// LastDeath describes a message's latest death.
+// LastDeath returns the queue, reason and count of a message's latest x-death entry.
 func LastDeath(d amqp091.Delivery) string {
 	deaths, _ := d.Headers["x-death"].([]any)
 	if len(deaths) == 0 {
-		return "not died"
+		return "no x-death header"
 	}
 	death, _ := deaths[0].(amqp091.Table)
 	return fmt.Sprint(death["queue"], " ", death["reason"], " ", death["count"])
@@ -97,14 +97,14 @@ func ExpectRange(t *testing.T, deliveries <-chan amqp091.Delivery, first, last i
 	t.Helper()
 	for i := first; i < last; i++ {
 		if d = Next(t, deliveries); string(d.Body) != fmt.Sprint(i) {
-			t.Fatalf(BrokenPromise+"got %s, want %d", Marked(d), i)
+			t.Fatalf(BrokenPromise+"got message %s, want message %d", Marked(d), i)
 		}
 		Must(t, d.Ack(false))
 	}
 	return d
 }
 
-// ExpectNoDelivery checks that no delivery waits for a consumer.
+// ExpectNoDelivery checks that a consumer has no pending delivery.
 func ExpectNoDelivery(t *testing.T, who string, deliveries <-chan amqp091.Delivery) {
 	t.Helper()
 	select {

@@ -8,7 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// Producer publishes as one producer, on a channel that confirms.
+// Producer publishes under one producer name, on a channel in confirm mode.
 type Producer struct {
 	Client
 	Name string
@@ -22,7 +22,7 @@ func NewProducer(t *testing.T, address, name string) Producer {
 	return Producer{Client: Client{Channel: ch, T: t}, Name: name}
 }
 
-// Message returns the producer's publish with the given sequence, which is also its body.
+// Message returns a publish with the given sequence number, which is also its body.
 func (p Producer) Message(sequence any) amqp091.Publishing {
 	return amqp091.Publishing{
 		Body:    fmt.Append(nil, sequence),
@@ -41,7 +41,7 @@ func (p Producer) Put(exchange, key string, publishes ...amqp091.Publishing) (na
 	return nacked
 }
 
-// PublishSequences publishes messages with these sequences and expects acks.
+// PublishSequences publishes messages with these sequence numbers and expects acks.
 func (p Producer) PublishSequences(queue string, sequences ...int64) {
 	p.T.Helper()
 	var all []amqp091.Publishing
@@ -49,11 +49,11 @@ func (p Producer) PublishSequences(queue string, sequences ...int64) {
 		all = append(all, p.Message(n))
 	}
 	if nacked := p.Put("", queue, all...); nacked != nil {
-		p.T.Fatalf("nacked %v, want none", nacked)
+		p.T.Fatalf("the messages %v were nacked, want all acked", nacked)
 	}
 }
 
-// ExpectSequences empties a queue and expects exactly the messages with these sequences.
+// ExpectSequences empties a queue and expects exactly the messages with these sequence numbers.
 func (p Producer) ExpectSequences(queue string, want ...int64) {
 	p.T.Helper()
 	p.ExpectQueue(queue, strings.Trim(fmt.Sprint(want), "[]"))

@@ -31,7 +31,7 @@ func DialRaw(t testing.TB, address string) *Raw {
 	return NewRaw(t, socket)
 }
 
-// NewRaw returns a client at its end of a socket, which is closed after the test.
+// NewRaw returns a client that uses the given socket. The socket is closed after the test.
 func NewRaw(t testing.TB, socket net.Conn) *Raw {
 	t.Cleanup(func() { socket.Close() })
 	patient := &progressConn{socket, Timeout}
@@ -122,7 +122,7 @@ func (c *Raw) Write(b []byte) {
 	}
 }
 
-// Send sends without waiting for an answer.
+// Send sends methods on a channel without waiting for an answer.
 func (c *Raw) Send(channel uint16, methods ...amqp.Method) {
 	c.T.Helper()
 	var b []byte
@@ -152,7 +152,7 @@ func (c *Raw) Frame() amqp.Frame {
 	for {
 		f, err := c.Reader.Next()
 		if err != nil {
-			c.T.Fatalf("no frame: %v", err)
+			c.T.Fatalf("reading the next frame: %v", err)
 		}
 		if f.Type != amqp.FrameHeartbeat {
 			return f
@@ -183,7 +183,7 @@ func Receive[M amqp.Method](c *Raw, channel uint16) M {
 		if id := m.ID(); id == amqp.IDBasicDeliver || id == amqp.IDBasicGetOk {
 			c.T.Error(BrokenPromise + "an unexpected message arrived")
 		}
-		c.T.Fatalf("channel %d: %T %+v, want %v on %d", on, m, m, reflect.TypeFor[M](), channel)
+		c.T.Fatalf("on channel %d got %T %+v, want %v on channel %d", on, m, m, reflect.TypeFor[M](), channel)
 	}
 	return want
 }
@@ -232,7 +232,7 @@ func (c *Raw) Delivery() (*amqp.BasicDeliver, string) {
 	return d, body
 }
 
-// Get gets a message that must be there.
+// Get fetches a message with basic.get, and fails the test if the queue is empty.
 func (c *Raw) Get(queue string) (*amqp.BasicGetOk, amqp.Properties, string) {
 	c.T.Helper()
 	arrived := false
@@ -261,7 +261,7 @@ func (c *Raw) ExpectChannelError(code uint16, text string) {
 }
 
 // ExpectConnectionError expects connection.close with code and text, answers it, and
-// expects the end of the socket.
+// expects the broker to close the socket.
 func (c *Raw) ExpectConnectionError(code uint16, text string) {
 	c.T.Helper()
 	m := Receive[*amqp.ConnectionClose](c, 0)
@@ -272,7 +272,7 @@ func (c *Raw) ExpectConnectionError(code uint16, text string) {
 	c.ExpectEnd()
 }
 
-// ExpectEnd expects the end of the socket.
+// ExpectEnd expects the broker to close the socket.
 func (c *Raw) ExpectEnd() {
 	c.T.Helper()
 	for {
@@ -280,13 +280,13 @@ func (c *Raw) ExpectEnd() {
 		switch {
 		case err == nil && f.Type == amqp.FrameHeartbeat:
 		case err == nil:
-			c.T.Fatalf("a frame of type %d on channel %d, want the end", f.Type, f.Channel)
+			c.T.Fatalf("got a frame of type %d on channel %d, want the socket closed", f.Type, f.Channel)
 		case errors.Is(err, io.EOF):
 			return
 		default:
 			var network net.Error
 			if errors.As(err, &network) && network.Timeout() {
-				c.T.Fatal("the socket stays open")
+				c.T.Fatal("the socket is still open, want it closed")
 			}
 			return
 		}
@@ -303,7 +303,7 @@ func (c *Raw) Declare(queue string, change ...func(*amqp.QueueDeclare)) {
 	Call[*amqp.QueueDeclareOk](c, m)
 }
 
-// DurableQueue makes a declared queue durable, and so replicated.
+// DurableQueue makes a declared queue durable, and therefore replicated.
 func DurableQueue(m *amqp.QueueDeclare) { m.Exclusive, m.Durable = false, true }
 
 // progressConn times out when it makes no progress for the duration of Timeout. An overall
@@ -335,7 +335,7 @@ func (c *progressConn) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// ExpectAck expects the confirm of one publish alone.
+// ExpectAck expects a basic.ack that confirms only the publish with the given tag.
 func (c *Raw) ExpectAck(tag uint64) {
 	c.T.Helper()
 	if m := Receive[*amqp.BasicAck](c, 1); m.DeliveryTag != tag || m.Multiple {
@@ -379,8 +379,8 @@ func (c *Raw) Drain(queue string) (bodies []string) {
 	}
 }
 
-// ExpectQueue empties a queue and expects exactly these bodies. It consumes a long backlog, because a
-// get for each would cost a round trip through the cluster.
+// ExpectQueue empties a queue and expects exactly these bodies. For a long backlog it uses a
+// consumer, because each basic.get would cost a round trip through the cluster.
 func (c *Raw) ExpectQueue(queue string, want ...string) {
 	c.T.Helper()
 	var got []string

@@ -14,7 +14,7 @@ type Announced struct {
 	// Backbones are the addresses this broker was started with, by name. They seed only the first
 	// version of the members; later each broker announces its own (WithAddress).
 	Backbones map[string]string
-	// AMQP holds the client URLs of each broker heard from so far, by name.
+	// AMQP holds the client URLs that each broker has announced so far, by broker name.
 	AMQP map[string][]string
 	// Groups is the highest number of queue groups at any broker.
 	Groups int
@@ -29,8 +29,8 @@ func (c *Cluster) Announced() Announced {
 }
 
 // Align returns the topology's members, updated to match its raft configuration and the brokers'
-// announcements. It returns nil if they already match. known is nil until the topology has members.
-// The topology's leader calls Align, from format level 1 on.
+// announcements, or nil if they already match. The argument "known" is nil until the topology has
+// members. The topology's leader calls Align, from format level 1 on.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)
@@ -64,7 +64,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	return next
 }
 
-// raftIDs returns b's raft ids, including any that raft has and known still lacks.
+// raftIDs returns b's raft ids, including ids that raft has but the members in "known" still lack.
 func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {

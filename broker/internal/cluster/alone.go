@@ -25,8 +25,8 @@ func (c *Cluster) Mirrored() bool {
 	return true
 }
 
-// Open starts a backbone for a standalone broker, so that others can join. keep must persist the
-// change; the backbone is used only after keep succeeds. clients are the broker's client URLs.
+// Open starts a backbone for a standalone broker, so that others can join. The callback keep must
+// persist the change; the backbone is used only after it succeeds. clients lists the client URLs.
 func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []string, keep func() error) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()
@@ -54,7 +54,7 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 	return nil
 }
 
-// noBackbone stands in until the backbone has started. It reaches no broker.
+// noBackbone is a placeholder until the backbone has started. It reaches no broker.
 type noBackbone struct{}
 
 func (noBackbone) Send(backbone.Class, string, []byte) error          { return backbone.ErrDown }

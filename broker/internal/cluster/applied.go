@@ -12,7 +12,7 @@ import (
 
 // applyTimeout is how long a topology change waits for the other living brokers to apply it. A
 // client may declare a queue at one broker and immediately publish to it at another. The wait is
-// bounded so that one sick broker can't block all declares.
+// bounded so that one unhealthy broker can't block all declares.
 const applyTimeout = time.Second
 
 // appliedIndexes tracks each broker's applied index in the topology's log.
@@ -47,15 +47,16 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until every broker returned by living has reached index in the given map, a.byName or
-// a.flushed. It returns false if ctx ends or applyTimeout passes first.
+// await waits until every broker returned by living has reached index in the given map, which is
+// a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
 }
 
-// waitUntil calls done, with mu held, after each change. It returns false if ctx ends first.
+// waitUntil calls done after each change, with mu held, until done returns true. waitUntil returns
+// false if ctx ends first.
 func (a *appliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 	defer context.AfterFunc(ctx, func() {
 		a.mu.Lock()
@@ -73,7 +74,7 @@ func (a *appliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 	return true
 }
 
-// isBehind reports whether one of the brokers has yet to reach an index. REQUIRES: mu held.
+// isBehind reports whether any of the brokers has not reached index yet. REQUIRES: mu held.
 func isBehind(in map[string]uint64, index uint64, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
 }

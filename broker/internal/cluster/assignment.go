@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// localAdvantage favors groups whose preferred leader is this broker. Such a group gets a queue
-// declared here if it has at most this many queues more than the emptiest group.
+// localAdvantage favors groups whose preferred leader is this broker. A queue declared here goes to
+// such a group, unless that group exceeds the emptiest one by more than this many queues.
 const localAdvantage = 4
 
 // MostUneven is the largest difference in queue counts that localAdvantage can cause.

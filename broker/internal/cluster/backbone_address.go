@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// maxAnnounced is how many of a broker's addresses the members keep.
+// maxAnnounced is how many announced addresses are stored for each member.
 const maxAnnounced = 8
 
 // WithAddress returns the members with a new backbone address for the broker that has the given
@@ -29,9 +29,9 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 	return next, nil
 }
 
-// IsFounder reports whether the members in a data directory have a founder of that name.
+// IsFounder reports whether the members stored in a data directory include a founder with that name.
 func IsFounder(data, name string) bool {
-	m, _ := readMembers(data) // Peers reports the error.
+	m, _ := readMembers(data) // The function Peers reports any error.
 	return m != nil && slices.Contains(m.Founders, name)
 }
 
@@ -45,7 +45,7 @@ func hasLeft(b *topology.Member, address string) bool {
 // same name.
 //
 // If this broker is itself back at a former address, it also accepts former addresses from the
-// operator: the others may be back at theirs too, and have no way to announce it.
+// operator. The other brokers may be back at their former addresses too, and can't announce that.
 func (c *Cluster) addressOf(b *topology.Member) string {
 	atStart := c.link.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {
@@ -61,7 +61,7 @@ func (c *Cluster) addressOf(b *topology.Member) string {
 	return cmp.Or(given, b.Backbone)
 }
 
-// Address returns the address of a broker's backbone, "" if the cluster has no such broker.
+// Address returns the address of a broker's backbone, or "" if the cluster has no such broker.
 func (c *Cluster) Address(name string) string {
 	if _, b := c.member(name); b != nil {
 		return c.addressOf(b)

@@ -19,9 +19,9 @@ func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
 		t.Errorf("announcing the same address again returned %+v, %v, want no change", again, err)
 	}
 	for _, c := range []struct{ what, own, given, want string }{
-		{"no list", "", "", "new"},
-		{"an outdated list", "new", "old", "new"},
-		{"a tunnel", "new", "tunnel", "tunnel"},
+		{"no addresses are configured", "", "", "new"},
+		{"b2's configured address is outdated", "new", "old", "new"},
+		{"b2's configured address is a tunnel", "new", "tunnel", "tunnel"},
 		{"both brokers are back at their old addresses", "old", "old", "old"},
 	} {
 		b1, err := New(Config{

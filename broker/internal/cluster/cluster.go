@@ -44,8 +44,8 @@ type Connector func(context.Context, backbone.Config) (Backbone, error)
 // Log is the part of the broker's log that a Cluster uses.
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
-	// Pending returns the time since which no write has finished, and the duration of the slowest
-	// recent write. ok is false if no write is in progress.
+	// Pending returns when the current wait for a write to finish began, and the duration of the
+	// slowest recent write. ok is false if no write is in progress.
 	Pending() (since time.Time, slowest time.Duration, ok bool)
 }
 
@@ -59,10 +59,11 @@ type Cluster struct {
 	// questions tracks requests between the brokers' HTTP APIs.
 	questions questions
 	// started is set by Start or Open. Callbacks from the backbone may arrive before Start returns;
-	// they block on the starting WaitGroup.
+	// they block on the WaitGroup named starting.
 	started  atomic.Pointer[Backbone]
 	starting sync.WaitGroup
-	// link is the current backbone configuration. open is closed once others can reach this broker.
+	// link is the current backbone configuration. The channel "open" is closed once other brokers can
+	// reach this one.
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
@@ -72,7 +73,7 @@ type Cluster struct {
 	// elections has an entry for each group with a copy on this broker.
 	elections      base.Table[entry.GroupID, *election]
 	beater         *elect.Beater
-	watch          elect.Watch // hears the beats for groups that are quiescent here
+	watch          elect.Watch // receives the beats for groups that are quiescent here
 	balanceLimiter *elect.BalanceLimiter
 	applied        *appliedIndexes
 	transfers      *snapshot.Transfers
@@ -90,14 +91,14 @@ type Cluster struct {
 		// refusals records the gateways that missed a leader's message. It maps broker and group to the
 		// leader's term.
 		refusals map[string]map[entry.GroupID]uint64
-		// mismatches are the brokers already logged as having another release, --copies or --groups.
+		// mismatches holds the brokers already logged as having a different release, --copies or --groups.
 		mismatches map[string]bool
-		// clocks are the brokers whose wall clock is known to differ.
+		// clocks holds the brokers whose wall clock is known to differ.
 		clocks map[string]bool
 	}
 }
 
-// maxPromotions is how many promotions status remembers.
+// maxPromotions is how many promotions are kept for the status output.
 const maxPromotions = 100
 
 // Config holds a Cluster's settings and its dependencies on the rest of the broker.
@@ -106,7 +107,7 @@ type Config struct {
 	Layout *Layout
 	// Link configures the backbone. The Cluster fills in its own fields, such as the handler.
 	Link backbone.Config
-	// Given are the backbone addresses that the operator has listed, by name.
+	// Given holds the backbone addresses that the operator has listed, by broker name.
 	Given map[string]string
 	// StartsAlone starts the broker without a backbone; Open adds one.
 	StartsAlone bool
@@ -124,7 +125,7 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
 	Broker   Broker
-	// Jitter returns a number in [0, 1) that spreads elections; nil for a random one.
+	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
 	// NewTimer creates a timer that calls wake when the duration passed to set has elapsed. Each call
 	// of set replaces the previous one. Nil means a real timer.
@@ -150,8 +151,8 @@ type Broker interface {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp()
 	OnPeerDown(name string)
-	// OnRebalanced is called on the loop of a group led here, once the group is rebalanced. at holds the
-	// numbers of its brokers.
+	// OnRebalanced is called on the loop of a group led here, once the group is rebalanced. The
+	// argument "at" holds the numbers of the group's brokers.
 	OnRebalanced(g entry.GroupID, at []uint64)
 }
 
@@ -274,7 +275,7 @@ func (c *Cluster) Disconnect() error { return c.backbone().Close() }
 // Transfers returns the checkpoint transfers from and to this broker.
 func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }
 
-// Bodies reads the bodies of messages from this broker and the others.
+// Bodies returns the source of message bodies, which reads from this broker and the others.
 func (c *Cluster) Bodies() *bodies.Source { return c.bodies }
 
 // Living returns this broker and the reachable, trusted members, ordered by broker number.

@@ -20,8 +20,8 @@ const (
 	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
 	// dropped the proposal.
 	proposalTimeout = time.Second
-	// lostSuffix marks this broker's initial id after it has become a replacement. As far as raft
-	// knows that id still votes, but it never will.
+	// lostSuffix marks this broker's initial id after the broker has become a replacement. Raft still
+	// counts that id as a voter, but it will never vote again.
 	lostSuffix = " (lost)"
 )
 
@@ -106,7 +106,7 @@ func (e *election) proposeChange(now time.Time) {
 	}
 	e.proposed = proposedChange{now, m}
 	err := e.node.ProposeConfChange(&raftpb.ConfChange{Type: kind.Enum(), NodeId: &id})
-	e.cluster.Logger.Info("a group's members change", "group", e.group, "change", kind.String(), "id", id,
+	e.cluster.Logger.Info("changing the members of a group", "group", e.group, "change", kind.String(), "id", id,
 		"broker", e.cluster.Layout.Name(id), "err", err)
 }
 
@@ -179,7 +179,7 @@ func (e *election) isNew(name string) bool {
 	return rebalancing && !slices.Contains(p.Before, layout.at.Load().number[name])
 }
 
-// awaitedVote reports whether every awaited broker is a voter under its id in ids.
+// awaitedVote reports whether every awaited broker is a voter, with the raft id that ids gives it.
 func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
 	for name, id := range ids {
 		if e.awaits(name) && !slices.Contains(m.Voters, id) {

@@ -22,7 +22,7 @@ func (firstEntries) Term(entry.GroupID, uint64) (uint64, error) { return 1, nil 
 
 func (firstEntries) HardState(entry.GroupID) (none replicate.HardState, ok bool) { return none, false }
 
-// The log of the group begins with b1 as its only voter. b1 gave its copy up at entry 100.
+// The log of the group begins with b1 as its only voter. b1 dropped its copy at entry 100.
 func TestFormerSoleVoterRegainsItsCopyAsALearner(t *testing.T) {
 	b1 := startNetwork(t, "b1", "b2", "b3")["b1"]
 	for _, received := range []uint64{0, 1, 99, 100, 200} {
@@ -35,7 +35,7 @@ func TestFormerSoleVoterRegainsItsCopyAsALearner(t *testing.T) {
 		}
 		e := &election{cluster: b1.Cluster, group: 1, node: node}
 		if got := e.voterNames(node.Members()); !slices.Equal(got, []string{"b2", "b3"}) {
-			t.Errorf("with %d entries received and none applied the voters are %q, want b2 and b3", received, got)
+			t.Errorf("with %d entries received and none applied, the voters are %q, want b2 and b3", received, got)
 		}
 	}
 }

@@ -27,8 +27,8 @@ const (
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. identity is the directory's identity. logged
-// is the highest group in its log, or -1 if there is none.
+// OpenLayout reads the layout from the data directory. identity is the directory's identity. The
+// argument "logged" is the highest group id in the directory's log, or -1 if there is none.
 //
 // A data directory belongs to one cluster permanently. The requested copies and groups apply when
 // the cluster is created. Later only a higher number of groups applies; other differences are

@@ -7,7 +7,7 @@
 // The topology's members record this as the group's placement, and [Layout] is this broker's view
 // of them. The founders of a new cluster compute the first placement from their names
 // (placement.go). Later, [Rebalance] or an operator (pin.go) changes it. assignment.go answers
-// another question: which group gets a new queue.
+// a different question: which group gets a new queue.
 //
 // # How does a joining broker get its copies?
 //
@@ -25,8 +25,8 @@
 // # Who decides which broker leads?
 //
 //  1. A group's placement lists its brokers in order of preference for its leader.
-//  2. The groups' electors (package elect) choose a leader among the reachable brokers: the one
-//     with the most complete log; that order breaks ties. election.go drives them.
+//  2. The groups' electors (package elect) choose the reachable broker with the most complete log.
+//     The order of preference breaks ties. election.go drives the electors.
 //  3. raft (package replicate) makes the choice safe: a broker leads when a majority votes for it.
 //  4. A preferred leader that comes back regains leadership once it has caught up; an operator can
 //     transfer leadership to any broker that has a copy.
@@ -34,23 +34,23 @@
 // # What happens when a leader is lost?
 //
 //  1. Its beats stop, or the backbone says that the route to it is lost (PeerDown).
-//  2. The electors of the other copies open a round: once a majority misses the leader, they compare
-//     their positions.
+//  2. The electors of the other copies start an election round. Once a majority can't reach the
+//     leader, they compare their log positions.
 //  3. The most complete copy campaigns at once, raft elects it, and it commits an entry of its own
 //     term.
-//  4. The brokers' gateways learn of it (reportState; observeLeader where a broker has no copy) and
-//     resume: they report their clients' unacked deliveries and resend unconfirmed ops. Package
-//     gateway has the details.
+//  4. The brokers' gateways learn of the new leader (reportState, or observeLeader on a broker
+//     without a copy) and resume: they report their clients' unacked deliveries and resend
+//     unconfirmed ops. Package gateway has the details.
 //
 // A planned stop transfers leadership first (HandOver), so no broker has to wait for a timeout.
 //
 // # What happens when the link between two brokers is cut?
 //
-// The other brokers still reach both ends. Each end reports that it misses the other, and they
-// relay the report (missed.go). Both ends transfer leadership of their groups to a broker that all
-// can reach. This happens before the ends consider each other down, so their clients' unacked
-// deliveries are not requeued. An in-memory queue can't change its broker: clients at the other end
-// reach it again when the link is back.
+// The other brokers still reach both ends. Each end reports that it can't reach the other, and the
+// other brokers relay the report (missed.go). Both ends transfer leadership of their groups to a
+// broker that all can reach. This happens before the ends consider each other down, so their
+// clients' unacked deliveries are not requeued. An in-memory queue can't change its broker: clients
+// at the other end reach it again when the link is back.
 //
 // # How does a replaced broker get its data?
 //

@@ -38,21 +38,21 @@ type election struct {
 	leader string
 	term   uint64
 
-	// voters is the list last passed to the elector. changes is raft's count of membership changes at
-	// that time. proposed is the last change proposed here.
+	// voters is the list last passed to the elector. The field "changes" is raft's count of membership
+	// changes at that time. The field "proposed" is the last change that this broker proposed.
 	voters   []string
 	known    atomic.Pointer[[]string] // voters, for other goroutines
 	changes  int
 	proposed proposedChange
-	// told is the version of members and layout last passed to the elector. stableAt is the last
-	// version that needed no membership change.
+	// The field "told" is the version of members and layout last passed to the elector. stableAt is
+	// the last version that needed no membership change.
 	told, stableAt membershipVersion
 	// votes is true once this broker's copy is a voter. Until then it may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop last became quiescent. behind counts the ticks for which this copy
-	// has lagged behind a quiescent leader.
+	// quiescentAt is when the loop last became quiescent. The field "behind" counts the ticks for
+	// which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried to transfer leadership. reportedAt is when OnRebalanced was last
@@ -225,10 +225,10 @@ const (
 	maxSlowWrite    = time.Second
 )
 
-// oldestWrite returns the time since which no log write has finished, or zero if none is in
-// progress. Electors consider the disk hung elect.DefaultHang after that time. If the disk has been
-// slow recently, the result is shifted forward to allow longer writes: a new leader would not make
-// an overloaded disk faster.
+// oldestWrite returns when the current wait for a log write to finish began, or zero if none is in
+// progress. Electors consider the disk hung once elect.DefaultHang has passed since that time. If
+// the disk has been slow recently, the result is shifted forward to allow longer writes: a new
+// leader would not make an overloaded disk faster.
 func (c *Cluster) oldestWrite() time.Time {
 	since, slowest, ok := c.Log.Pending()
 	if !ok {
@@ -246,8 +246,8 @@ func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 	return stays
 }
 
-// IsVoter reports whether this broker's copy of a group is a voter. A new copy is not, until it
-// has caught up. Any goroutine may call it.
+// IsVoter reports whether this broker's copy of a group is a voter. A new copy is not a voter until
+// it has caught up. Any goroutine may call it.
 func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	e := c.elections.Get(g)
 	return g >= entry.Volatile || e != nil && e.votes.Load()

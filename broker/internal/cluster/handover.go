@@ -74,8 +74,8 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 	return g < entry.Volatile && reachable <= len(voters)/2
 }
 
-// votersOf returns a group's voters. It uses raft's list if the local copy is and remains a voter.
-// Otherwise it uses the layout, leaving out joining brokers, which have no vote yet.
+// votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay
+// one. Otherwise it uses the layout, leaving out joining brokers, which have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
 	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()

@@ -91,7 +91,7 @@ func (b *testBroker) Bounds(entry.GroupID) (first, last entry.Position, ok bool)
 
 func (b *testBroker) Pending() (time.Time, time.Duration, bool) { return time.Time{}, 0, false }
 
-// testBackbone sends for one broker.
+// testBackbone sends one broker's messages over a testNetwork.
 type testBackbone struct{ from *testBroker }
 
 func (b testBackbone) SendLink(c backbone.Class, to []string, payload ...[]byte) error {

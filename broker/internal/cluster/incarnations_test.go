@@ -7,22 +7,22 @@ import (
 	"testing"
 )
 
-// A broker may lose its data before another broker first meets it.
+// A broker may lose its data before another broker first connects to it.
 func TestBrokersShareKnownIncarnations(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.incarnation()
 	b2.meet("b3", "b1")
 	if known := b1.peers.knownIncarnations()["b3"]; known != b3 {
-		t.Errorf("b1 knows b3 as %x, want %x", known, b3)
+		t.Errorf("b1 has the incarnation %x for b3, want %x", known, b3)
 	}
 	b1.receiveIncarnation("b2", "b3", b3+1)
 	if known := b1.peers.knownIncarnations()["b3"]; known != b3 {
-		t.Errorf("b1 changed b3's known incarnation from %x to %x", b3, known)
+		t.Errorf("b1 changed b3's known incarnation from %x to %x, want it unchanged", b3, known)
 	}
 }
 
-// b1 first meets a peer after the peer has lost its data, and mistakes it for a new broker. When
-// the peer comes back as a replacement, b1 must not trust it before it is admitted.
+// b1 first connects to a peer after the peer has lost its data, and mistakes it for a new broker.
+// When the peer comes back as a replacement, b1 must not trust it before it is admitted.
 func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout
@@ -43,7 +43,7 @@ func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	}
 	n["b1"].PeerUp("b3", n["b3"].Layout.replacementID())
 	if n["b1"].Trusted("b3") || errors.Len() > 0 {
-		t.Errorf("b3 is trusted: %v, the log has %q; want false and no errors", n["b1"].Trusted("b3"), &errors)
+		t.Errorf("Trusted(b3) = %v and the log has %q; want false and no errors", n["b1"].Trusted("b3"), &errors)
 	}
 	n["b2"].meet("b3")
 	n["b2"].PeerDown("b3")
@@ -76,7 +76,7 @@ func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 		t.Error("b3 is trusted before its incarnation is durable")
 	}
 	if !b1.mayReceiveRaft("b3") {
-		t.Error("b3 is treated as wiped")
+		t.Error("b3 is treated as wiped, want it to receive raft messages")
 	}
 	b1.peers.saving.Unlock()
 	<-met

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// joinedBits mark the raft id of a broker that has joined: no initial and no replacement id has them.
+// joinedBits mark the raft id of a broker that joined. Initial and replacement ids never have them.
 const joinedBits = 0b11 << 62
 
 // ErrNameTaken is returned when a member with a different data directory already has the name.
@@ -158,8 +158,8 @@ func (c *Cluster) startDisconnect(removed topology.Member) {
 }
 
 // finishDisconnect finishes disconnecting a removed broker. If another broker of that name was removed
-// meanwhile, it returns that broker and false. A successor with the same name and slot may already
-// be connected, and keeps its connection.
+// meanwhile, it returns that broker and false. If a successor with the same name and slot is
+// already connected, the successor keeps its connection.
 func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
 	name := removed.Name
 	c.changingPeers.Lock()

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// removed returns the members without a broker.
+// removed returns the members with the named broker marked as removed.
 func removed(m *topology.Members, name string) *topology.Members {
 	next := m.NextVersion()
 	for i := range next.Brokers {
@@ -85,7 +85,7 @@ func TestRemovedBrokerMayRejoinWithNewData(t *testing.T) {
 	}{{99, true}, {before, false}, {98, false}} {
 		b1.PeerUp("b3", c.incarnation)
 		if b1.Trusted("b3") != c.trusted {
-			t.Errorf("with incarnation %d Trusted = %v, want %v", c.incarnation, !c.trusted, c.trusted)
+			t.Errorf("with incarnation %d, Trusted = %v, want %v", c.incarnation, !c.trusted, c.trusted)
 		}
 		b1.PeerDown("b3")
 	}

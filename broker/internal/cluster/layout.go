@@ -37,8 +37,8 @@ type LayoutConfig struct {
 // A broker has one of two kinds of raft ids:
 //
 //   - An initial id is a hash of the names and the number of copies with which the cluster
-//     was made. So brokers that have never met agree on all ids, and brokers that were started
-//     with another configuration don't understand each other's raft messages.
+//     was created. So brokers that have never connected agree on all ids, and brokers that were
+//     started with different configurations don't understand each other's raft messages.
 //
 //   - A replacement id belongs to a broker that has lost its data. Its initial id has
 //     promised votes and acks that are now forgotten, and must never be used again. The
@@ -64,8 +64,8 @@ type Layout struct {
 // view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// names is ordered by broker number. number maps a name to its number. byNumber maps a number to
-	// a one-element list with the name.
+	// names is ordered by broker number. The map "number" gives the number of a name. byNumber maps a
+	// number to a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
@@ -79,7 +79,7 @@ const (
 	replacementBits = 0b10 << 62
 	replacementSlot = 56
 	identityMask    = 1<<replacementSlot - 1
-	// slots is how many brokers there can be at a time.
+	// slots is the maximum number of brokers in a cluster at one time.
 	slots = 64
 	// joinedNumber is the bit offset of a joined broker's number in the ids from UniqueID.
 	joinedNumber = 40
@@ -276,7 +276,7 @@ func (m *Layout) wasRemoved(id uint64) bool {
 	return b != nil && b.State == topology.Removed
 }
 
-// isLater reports whether both raft ids belong to the same broker and id is the newer one.
+// isLater reports whether both raft ids belong to the same broker, and the first is the newer one.
 func (m *Layout) isLater(id, before uint64) bool {
 	b := m.Members().OwnerOf(id)
 	return b != nil && slices.Contains(b.RaftIDs, before) && slices.Index(b.RaftIDs, before) < slices.Index(b.RaftIDs, id)

@@ -14,7 +14,7 @@ import (
 
 // A leader identifies the channels and consumers of all brokers by id. Regression: the first
 // consumers of two brokers had the same id.
-func TestNoTwoBrokersMakeTheSameID(t *testing.T) {
+func TestBrokersNeverGenerateTheSameID(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	by := make(map[uint64]string)
 	for _, name := range names {
@@ -70,7 +70,7 @@ func TestGroupsAndTheirLeadersAreSpreadEvenly(t *testing.T) {
 						t.Fatalf("%d brokers, %d copies: group %d is on %q, want a distinct broker for each copy", brokers, copies, g+1, list)
 					}
 					if g < len(before) && !slices.Equal(list, before[g]) {
-						t.Fatalf("%d brokers, %d copies: group %d of %d is on %q, but with %d groups on %q; want it to stay", brokers, copies, g+1, groups-1, before[g], groups, list)
+						t.Fatalf("%d brokers, %d copies: group %d of %d is on %q, but with %d groups it is on %q; want the same brokers", brokers, copies, g+1, groups-1, before[g], groups, list)
 					}
 				}
 				if most := spread(has, names); most > 1 {
@@ -106,7 +106,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "flags changed while the log is empty", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5, Groups: 2}, logged: -1, groups: 2, copies: 5},
 		{what: "fewer groups", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 1}, logged: 2, groups: 2, copies: 1, ignored: "flag=--groups given=1 \"in force\"=2"},
 		{what: "a different number of copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5}, logged: 6, groups: 6, copies: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
-		{what: "other brokers", file: "b1\nb2\ncopies 2\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "a cluster of b1, b2, not to one of b1, b2, b3, b4, b5: start the broker with the --cluster that it had"},
+		{what: "data of a cluster with different brokers", file: "b1\nb2\ncopies 2\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "a cluster of b1, b2, not to one of b1, b2, b3, b4, b5: start the broker with the --cluster that it had"},
 		{what: "standalone data started with --cluster", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
 		{what: "cluster data started without --cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
 	} {
@@ -143,7 +143,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 	}
 }
 
-func TestAReplacementIDNamesItsBroker(t *testing.T) {
+func TestAReplacementIDIdentifiesItsBroker(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	ids := make(map[uint64]bool)
 	for _, name := range names {
@@ -163,7 +163,7 @@ func TestAReplacementIDNamesItsBroker(t *testing.T) {
 		t.Errorf("got %d distinct ids, want 9", len(ids))
 	}
 	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<replacementSlot) != "" {
-		t.Error("a broker that does not exist has a name")
+		t.Error("Name returned a name for the id of a broker that does not exist, want none")
 	}
 }
 
@@ -194,23 +194,23 @@ func TestChooseGroupFollowsTheLocator(t *testing.T) {
 			nil: c.none, "client-local": c.local, "balanced": c.balanced, "least-leaders": c.balanced, "random": c.balanced,
 		} {
 			if got := m.ChooseGroup(locator, ledBelow(9), queues); got != want {
-				t.Errorf("%v queues, locator %v: group %d, want %d", c.queues, locator, got, want)
+				t.Errorf("with queue counts %v and locator %v, ChooseGroup = %d, want %d", c.queues, locator, got, want)
 			}
 		}
 	}
 	if got := m.ChooseGroup("min-masters", ledBelow(9), func(id entry.GroupID) int { return int(5 - id) }); got != 5 {
-		t.Errorf("min-masters: group %d, want 5", got)
+		t.Errorf("with locator min-masters, ChooseGroup = %d, want 5", got)
 	}
 	// Newly added groups have no leader yet.
 	for below, want := range map[entry.GroupID]entry.GroupID{4: 3, 1: 5} {
 		if got := m.ChooseGroup("min-masters", ledBelow(below), func(id entry.GroupID) int { return int(5 - id) }); got != want {
-			t.Errorf("min-masters when only groups below %d have leaders: group %d, want %d", below, got, want)
+			t.Errorf("with locator min-masters and leaders only for groups below %d, ChooseGroup = %d, want %d", below, got, want)
 		}
 	}
 	// With fewer groups than brokers, some brokers lead no group.
 	config.Groups = 1
 	config.Self = "b3"
 	if got := NewLayout(config, nil, 0).ChooseGroup("client-local", ledBelow(9), func(entry.GroupID) int { return 7 }); got != 1 {
-		t.Errorf("at a broker that leads no group: group %d, want 1", got)
+		t.Errorf("on a broker that leads no group, ChooseGroup = %d, want 1", got)
 	}
 }

@@ -82,10 +82,10 @@ func isAlone(m *topology.Members) bool {
 }
 
 // Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data
-// directory determines the names and supplies the addresses that asked lacks. If asked and the
-// directory have only this broker in common, the directory belongs to another cluster and
-// OpenLayout will refuse it. joins is true if this broker has joined or is about to; asked then
-// lists no other brokers.
+// directory determines the names and supplies the addresses that the map "asked" lacks. If that map
+// and the directory have only this broker in common, the directory belongs to another cluster and
+// OpenLayout will refuse it. The argument "joins" is true if this broker has joined or is about to
+// join. The map then lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {

@@ -42,7 +42,7 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 		t.Helper()
 		m := applied(t, state, layout.Align(state.Members(), raft, told))
 		if m == nil || m.Version != want {
-			t.Fatalf("%s: %+v, want version %d", what, m, want)
+			t.Fatalf("%s: the members are %+v, want version %d", what, m, want)
 		}
 		layout.Update(m)
 		if next := layout.Align(m, raft, told); next != nil {
@@ -60,7 +60,7 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 	}
 	told.Backbones["b2"], amqp["b2"] = "new", []string{"amqp://new"}
 	if m = change("b2 has a new address", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
-		t.Errorf("b2 is %+v, want its new URL, and a backbone address that the leader's flags haven't changed", m.Member(2))
+		t.Errorf("b2 is %+v, want its new URL and its old backbone address, unaffected by the leader's flags", m.Member(2))
 	}
 	// Check the layout that a broker builds from these members at its next start.
 	for name, want := range map[string]uint64{"b1": ids[0], "b3": ids[2]} {
@@ -134,7 +134,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 		var logs strings.Builder
 		got, err := Peers(data, "b1", asked, false, slog.New(slog.NewTextHandler(&logs, nil)))
 		if names := strings.Join(slices.Sorted(maps.Keys(got)), " "); err != nil || names != c.want || logs.Len() > 0 != c.warned {
-			t.Errorf("%s: Peers = %q, %v, logged %q; want %q, a warning: %v", c.what, names, err, logs.String(), c.want, c.warned)
+			t.Errorf("%s: Peers = %q, %v and logged %q; want %q with warning = %v", c.what, names, err, logs.String(), c.want, c.warned)
 		}
 		for name, address := range got {
 			if _, given := asked[name]; given != (address == "asked "+name) || !given && address != "at "+name {
@@ -142,7 +142,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 			}
 		}
 	}
-	// Under a new name the broker would join again, carrying its old votes.
+	// Under a new name the broker would join again, with the votes that it cast under its old name.
 	if _, err := Peers(data, "of-another-host", nil, true, logger); err == nil || !strings.Contains(err.Error(), "--name") {
 		t.Errorf("with another name Peers returned %v, want an error that mentions --name", err)
 	}

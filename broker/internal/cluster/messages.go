@@ -62,7 +62,7 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	}
 }
 
-// onElection rouses a group's loop and runs f on it, if this broker has a copy of the group.
+// onElection wakes a group's loop and runs f on it, if this broker has a copy of the group.
 func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	if e := c.elections.Get(g); e != nil {
 		e.loop.CallUrgent(func() {

@@ -20,9 +20,9 @@ func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
 	}
 	b.notReady = true
 	if b.checkRelease("b3", 1, PhaseUnknown); b.failure != nil {
-		t.Errorf("beside release 0.2.0 a starting broker failed with %v, want it to start", b.failure)
+		t.Errorf("with a peer of release 0.2.0, a starting broker failed with %v, want it to start", b.failure)
 	}
 	if b.checkRelease("b3", 0, PhaseUnknown); !strings.Contains(fmt.Sprint(b.failure), want) {
-		t.Errorf("beside release 0.1.0 a starting broker failed with %v, want %q", b.failure, want)
+		t.Errorf("with a peer of release 0.1.0, a starting broker failed with %v, want %q", b.failure, want)
 	}
 }

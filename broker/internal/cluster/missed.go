@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A broker "misses" another if it can't reach it, and reports that to the rest. A leader with a cut
-// link thus learns that the other end is alive, and transfers leadership to a broker that reaches
-// both ends.
+// A broker "misses" another if it can't reach it, and reports that to the remaining brokers. A
+// leader with a cut link thus learns that the other end is alive, and transfers leadership to a
+// broker that reaches both ends.
 //
 // "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
 // A sends it to every broker it reaches. A receiver that also reaches B tells both A and B that the
@@ -31,7 +31,7 @@ const (
 	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
 	pauseThreshold = 5 * elect.BeatInterval
-	// For busyFor after a pause, this broker misses only brokers that are down, not silent ones.
+	// During busyFor after a pause, this broker misses only brokers that are down, not silent ones.
 	// Short silences are normal on a busy machine, and changing leaders would only add delay.
 	busyFor = 10 * time.Second
 )
@@ -41,8 +41,8 @@ type cutLink struct{ by, name string }
 
 // missed holds the brokers' reports of cut links.
 type missed struct {
-	// ticked is the time of the last Tick. awake is the time since which this process has run without
-	// a pause.
+	// ticked is the time of the last Tick. This process has run without a pause since the time in
+	// the field "awake".
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
 

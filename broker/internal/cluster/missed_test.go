@@ -39,7 +39,7 @@ func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
 		n.tick(missAfter)
 		n.want(t, map[string]int{"b2": 1, "b3": 1})
 		if !n["b2"].Lives("b3") || !n["b3"].Lives("b2") {
-			t.Error("the ends of the link consider each other dead")
+			t.Error("b2 and b3 consider each other dead, want both alive: only their link is cut")
 		}
 		n["b2"].meet("b3")
 		n["b3"].meet("b2")
@@ -71,7 +71,7 @@ func TestDeadBrokerDoesNotCountAsLiving(t *testing.T) {
 		n.tick(meetTime + missAfter)
 		n.want(t, map[string]int{"b3": 2})
 		if n["b1"].Lives("b3") {
-			t.Error("the dead b3 counts as living")
+			t.Error("Lives(b3) = true, want false because b3 is dead")
 		}
 	})
 }
@@ -91,7 +91,7 @@ func TestStartingBrokerIsNotMissed(t *testing.T) {
 		for range 10 {
 			n.tick(meetTime / 15)
 			if missed := n["b1"].Missed()["b1"] + n["b2"].Missed()["b1"]; missed > 0 {
-				t.Fatal("b1 is missed only because it has not met b3 yet")
+				t.Fatal("b1 is reported as missed, although it just has not connected to b3 yet")
 			}
 		}
 	})
@@ -120,7 +120,7 @@ func TestDeadPeerIsNotReportedAliveAfterAPause(t *testing.T) {
 	})
 }
 
-// The others notice one after the other that a broker has died.
+// When a broker dies, the other brokers don't all notice it at the same time.
 func TestFirstBrokerToNoticeADeadPeerIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -147,7 +147,7 @@ func TestFirstBrokerToNoticeADeadPeerIsNotMissed(t *testing.T) {
 	})
 }
 
-// silentBackbone keeps its peers up, but never hears them.
+// silentBackbone reports its peers as connected, but never receives anything from them.
 type silentBackbone struct{ Backbone }
 
 func (silentBackbone) Heard(string) time.Time { return time.Time{} }
@@ -166,7 +166,7 @@ func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
 		}
 		n.tick(busyFor)
 		if !b.misses(time.Now(), "b2") {
-			t.Error("the silent broker is still not missed long after the pause")
+			t.Error("long after the pause, misses = false for the silent broker, want true")
 		}
 	})
 }

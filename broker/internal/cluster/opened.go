@@ -24,7 +24,7 @@ type opened struct {
 func ReadOpened(data string) (address, secret string, err error) {
 	members, err := readMembers(data)
 	if err != nil || members == nil || isAlone(members) {
-		return "", "", nil // Peers reports the error.
+		return "", "", nil // The function Peers reports the error.
 	}
 	var o opened
 	err = readJSON(filepath.Join(data, openedFile), &o)

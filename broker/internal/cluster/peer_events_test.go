@@ -11,7 +11,7 @@ func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 	for name, c := range map[string]struct {
 		between time.Duration
 		want    uint32
-	}{"at once": {0, 1}, "one after the other": {2 * linksBreakWithin, 0}} {
+	}{"links break at the same time": {0, 1}, "links break one after the other": {2 * linksBreakWithin, 0}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := startNetwork(t, "b1", "b2", "b3")

@@ -14,12 +14,12 @@ import (
 type peerState byte
 
 const (
-	// peerAway can't be reached.
+	// peerAway means that the peer is unreachable.
 	peerAway peerState = iota
-	// peerTrusted can be reached and takes part.
+	// peerTrusted means that the peer is reachable and takes part in the cluster.
 	peerTrusted
-	// peerWiped can be reached, but has lost its data, and with it the votes and acks that
-	// it gave. It takes part again when it is a member under its replacement id.
+	// peerWiped means that the peer is reachable, but has lost its data, including the votes and
+	// acks that it gave. It takes part again when it is a member under its replacement id.
 	peerWiped
 )
 
@@ -50,7 +50,7 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// saving is held while the file at path is written; saved is the file's content.
+	// The mutex "saving" is held while the file at path is written. saved is the file's content.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -82,8 +82,8 @@ func (p *peers) add(name string) {
 }
 
 // up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its
-// incarnation matches the known one. If none is known and the broker is not a replacement, up
-// persists the incarnation and then trusts the broker.
+// incarnation matches the known one. If none is known and the broker is not a replacement, this
+// method persists the incarnation and then trusts the broker.
 func (p *peers) up(name string, incarnation uint64) (trusted bool, known uint64) {
 	joined := p.layout.joinedIncarnation(name)
 	p.mu.Lock()
@@ -247,7 +247,7 @@ func (c *Cluster) Reaches(number uint64) bool {
 	return b != nil && (b.Name == c.Layout.self || c.Trusted(b.Name))
 }
 
-// lostAfter is how long a broker must be unreachable before copies destined for it go elsewhere.
+// lostAfter is how long a broker must be unreachable before its new copies go to other brokers.
 const lostAfter = 30 * time.Second
 
 // Lost reports whether the given broker is unknown or has been unreachable for lostAfter.

@@ -53,7 +53,7 @@ func TestPhaseIsForgottenWhenAPeerIsLost(t *testing.T) {
 	}
 }
 
-// Two brokers start while the third can't be reached: it may have clients.
+// Two brokers start while the third is unreachable. The third broker may have clients.
 func TestAllRestartingIsFalseWithAnUnreachablePeer(t *testing.T) {
 	n := startNetwork(t, "a", "b", "c")
 	n["a"].meet("b")

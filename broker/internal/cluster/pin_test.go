@@ -41,7 +41,7 @@ func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 	next, _ = settle(t, next)
 	for g, p := range next.Groups[1:] {
 		if slices.Contains(p.Brokers, 1) || len(p.Brokers) != 3 || p.Brokers[0] != 3 {
-			t.Errorf("without b1 group %d is on %v, want three other brokers with b3 first", g+1, p.Brokers)
+			t.Errorf("after b1 has left, group %d is on %v, want three other brokers with b3 first", g+1, p.Brokers)
 		}
 	}
 	for g := range entry.GroupID(5) {
@@ -77,7 +77,7 @@ func TestPinRejectsInvalidPlacements(t *testing.T) {
 	}
 }
 
-// Group 1 gets a fourth copy on b4, which is up and never catches up.
+// Group 1 gets a fourth copy on b4, which is running but never catches up.
 func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}
@@ -102,7 +102,7 @@ func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	} {
 		p := cmp.Or(Rebalance(c.after, everybody, func(uint64) bool { return false }), c.after).Groups[1]
 		if !slices.Equal(p.Brokers, c.want) || !slices.Equal(p.Before, before) {
-			t.Errorf("after %s the group moves from %v to %v, want from %v to %v", c.command, p.Before, p.Brokers, before, c.want)
+			t.Errorf("after the command \"%s\", the group moves from %v to %v, want from %v to %v", c.command, p.Before, p.Brokers, before, c.want)
 		}
 	}
 }

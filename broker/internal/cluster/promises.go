@@ -59,7 +59,7 @@ func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	return nil
 }
 
-// Void forgets all promises, for when no other broker relies on this one's acks any more.
+// Void forgets all promises. Call it when no other broker relies on this broker's acks any more.
 func (p *Promises) Void() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

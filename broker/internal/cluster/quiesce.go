@@ -55,7 +55,7 @@ func (e *election) Roused(now time.Time) {
 	e.reportState(now) // The elector may have to handle the event that roused the loop.
 }
 
-// rouseSilent rouses the quiescent groups whose leaders may be lost.
+// rouseSilent wakes the quiescent groups whose leaders may be lost.
 func (c *Cluster) rouseSilent(now time.Time) {
 	for _, g := range c.watch.Silent(now) {
 		c.onElection(g, func(*election) {})

@@ -9,8 +9,8 @@ import (
 
 // WithGroups returns the members extended to the given number of queue groups, or nil if there are
 // enough. A new group goes to the brokers with the fewest copies; of these, the broker that leads
-// the fewest groups is its preferred leader. Its log begins with the current raft ids. up reports
-// whether a broker is reachable. Unreachable brokers get a copy only as a last resort.
+// the fewest groups is its preferred leader. Its log begins with the current raft ids. The function
+// "up" reports whether a broker is reachable. Unreachable brokers get a copy only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -68,8 +68,8 @@ func sharesOf(m *topology.Members) (all []*share) {
 }
 
 // Rebalance returns the members after the next step toward an even spread of queue groups over the
-// active brokers. It returns nil if the spread is even or a group is still being rebalanced. up reports
-// whether a broker is reachable; an unreachable broker gets no new copy.
+// active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
+// function "up" reports whether a broker is reachable; an unreachable broker gets no new copy.
 //
 // A group is rebalanced for these reasons, in order of priority:
 //   - One of its brokers is draining. That broker keeps its copy if it stays in the cluster and no
@@ -148,7 +148,7 @@ func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *to
 	return then, steps
 }
 
-// wantedCopies returns the next placement of a group that is now on brokers, or nil for no change.
+// wantedCopies returns the next placement of a group that is on the given brokers, or nil to keep it.
 func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })

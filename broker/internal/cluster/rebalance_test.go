@@ -110,15 +110,15 @@ func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
 	m.Next = 5
 	if next := Rebalance(m, func(n uint64) bool { return n != 4 }, nobody); next != nil {
-		t.Errorf("with b4 away the groups moved to %+v, want no change", next.Groups)
+		t.Errorf("with b4 unreachable, the groups moved to %+v, want no change", next.Groups)
 	}
 	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Copies(), 4) {
-		t.Errorf("with b1 away the members are %+v, want a copy of group 1 on b4", next)
+		t.Errorf("with b1 unreachable, the members are %+v, want a copy of group 1 on b4", next)
 	}
 	// If the destination broker is lost, the rebalancing step is reversed.
 	next := Rebalance(m, everybody, nobody)
 	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Copies(), 4) {
-		t.Errorf("with b4 lost the members are %+v, want no copy of group 1 on b4", back)
+		t.Errorf("with b4 lost, the members are %+v, want no copy of group 1 on b4", back)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestNoCopyIsDroppedWithoutAReachableMajority(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Copies = 2
 	if next := Rebalance(m, func(number uint64) bool { return number == 1 }, nobody); next != nil {
-		t.Errorf("with b2 and b3 away the groups became %+v, want no change", next.Groups)
+		t.Errorf("with b2 and b3 unreachable, the groups became %+v, want no change", next.Groups)
 	}
 }
 
@@ -174,12 +174,12 @@ func TestLeavingBrokerStaysWhileNeededForAMajority(t *testing.T) {
 			}
 		}
 		if gone != want {
-			t.Errorf("while %s leaves and b2 is away: the removed broker is %d, want %d", name, gone, want)
+			t.Errorf("while %s is leaving and b2 is unreachable, the removed broker is %d, want %d", name, gone, want)
 		}
 	}
 }
 
-// PredictBalanced predicts the steps of Rebalance, and terminates whichever brokers are unreachable.
+// PredictBalanced predicts the steps of Rebalance, and terminates no matter which brokers are down.
 func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
@@ -233,7 +233,7 @@ func TestResize(t *testing.T) {
 	} {
 		next, err := Resize(m, c.copies, c.groups, everybody)
 		if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) || (next != nil) != c.changes {
-			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want a change: %v, error %q", c.copies, c.groups, next, err, c.changes, c.refusal)
+			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want changed = %v and error %q", c.copies, c.groups, next, err, c.changes, c.refusal)
 		}
 		if next != nil && (next.Version != m.Version+1 || c.copies > 0 && int(next.Copies) != c.copies || c.groups > 0 && len(next.Groups) != c.groups+1 || m.Copies != 2) {
 			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.copies, c.groups, next)

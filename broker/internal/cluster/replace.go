@@ -26,10 +26,10 @@ const (
 // ErrDataLost stops a broker that learns that it has lost its data.
 var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
 
-// AcceptsRaft reports whether a broker's raft messages are passed to raft. They are if the broker
-// is trusted, is a replacement, or joined under a former member's name. The last two need no trust,
-// because their raft ids are new. Also, one of them may already lead the topology before a broker
-// that was down learns that it is a member.
+// AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
+// broker is trusted, is a replacement, or joined under a former member's name. The last two kinds
+// need no trust, because their raft ids are new. Also, such a broker may already lead the topology
+// before a peer that was down learns of its membership.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
@@ -49,7 +49,7 @@ func (c *Cluster) notifyWiped() {
 	}
 }
 
-// toNotify returns the incarnations, by name, of the brokers that are due a MsgWiped: wiped brokers
+// toNotify returns the incarnations, by name, of the brokers that need a MsgWiped now: wiped brokers
 // that still have their initial id.
 func (p *peers) toNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)

@@ -21,7 +21,7 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 	}
 	b2.receiveWiped("b3", gateway.NewWiped(b2.Layout.incarnation(), 3, 2, nil))
 	if !errors.Is(b2.failure, ErrDataLost) {
-		t.Errorf("without data the broker stopped with %v, want ErrDataLost", b2.failure)
+		t.Errorf("a broker without data stopped with %v, want ErrDataLost", b2.failure)
 	}
 	again, err := OpenLayout(b2.Data, LayoutConfig{Self: "b2", Cluster: b2.Layout.Names()}, 2, -1, b2.Logger)
 	if err != nil || !IsReplacement(again.ID()) || again.Copies() != 3 || again.Groups() != 2 {

@@ -34,7 +34,7 @@ type statuses struct {
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// blocking is held during calls of OnAlarm; blocked is the reason passed in the last call.
+	// The mutex "blocking" is held during calls of OnAlarm. blocked is the reason in the last call.
 	blocking sync.Mutex
 	blocked  string
 }

@@ -18,7 +18,7 @@ func TestClearedAlarmIsAnnouncedRepeatedly(t *testing.T) {
 		b2.meet("b1")
 		b2.receiveStatus("b1", gateway.NewStatus(nil, "low on disk", time.Now().UnixMilli(), nil))
 		if b2.alarm != "low on disk" {
-			t.Fatalf("b2's alarm is %q, want low on disk", b2.alarm)
+			t.Fatalf("b2's alarm is %q, want \"low on disk\"", b2.alarm)
 		}
 		b1.Spawn(b1.Run)
 		<-time.After(statusInterval + time.Millisecond)

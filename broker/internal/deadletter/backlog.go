@@ -15,8 +15,8 @@ type backlog struct {
 	queued bool
 }
 
-// merge returns the next job after adding the messages of the following jobs to it, up to about
-// lookupSize. That way their log entries are read once. The emptied jobs finish with the first.
+// merge adds the messages of the following jobs to the next job, up to about lookupSize, and returns
+// that job. That way their log entries are read only once. The emptied jobs finish together with it.
 func (b *backlog) merge() *Job {
 	j := b.jobs[b.next]
 	if j.merged || j.Cancelled() {
@@ -58,8 +58,8 @@ func (w *Worker) enqueue(j *Job) {
 	}
 }
 
-// next waits for a job that nothing blocks. Once the worker has stopped it returns all
-// jobs that are left, blocked ones too, and then nil.
+// next waits for a job that is not blocked. Once the worker has stopped, next returns each
+// remaining job, even a blocked one, and then nil.
 func (w *Worker) next() (j *Job, stopped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

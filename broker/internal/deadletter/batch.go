@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// batchBytes is about how many bytes of messages the worker holds to put them in order.
+// batchBytes is the approximate size of the messages that the worker buffers to put them in order.
 const batchBytes = 4 << 20
 
 // batch is a set of dead messages that are read together. Reading a message reads its whole log
@@ -23,7 +23,7 @@ type batch struct {
 	entered  []*groupWindow
 }
 
-// batches yields the messages in order, each as the current one of its batch.
+// batches yields each message in order, with its batch, in which it is the current message.
 func batches(bodies bodyReader, group entry.GroupID, messages []Message) iter.Seq2[*batch, *Message] {
 	return func(yield func(*batch, *Message) bool) {
 		for rest := messages; len(rest) > 0; {
@@ -43,7 +43,7 @@ func batches(bodies bodyReader, group entry.GroupID, messages []Message) iter.Se
 
 // content returns the current message, which is valid until the next call.
 func (b *batch) content() (entry.Content, error) {
-	// The first message is read alone: if it is blocked, the others would be read in vain.
+	// Read the first message alone: if it is blocked, reading the others would be wasted work.
 	if b.at == 1 && !slices.IsSortedFunc(b.messages[1:], byEntry) {
 		b.readAhead()
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// countingBodies counts the entries that it would read from the log. A body names its message.
+// countingBodies counts the entries that it would read from the log. Each body is its message's Ref.
 type countingBodies struct {
 	index, reads uint64
 	buffer       []byte
@@ -40,11 +40,11 @@ func TestDeadMessagesAreReadInLogOrder(t *testing.T) {
 		n++
 	}
 	if most := uint64(2 * (entries + 1)); n != len(messages) || bodies.reads > most {
-		t.Errorf("%d messages took %d reads, want %d with at most %d", n, bodies.reads, len(messages), most)
+		t.Errorf("%d messages took %d reads, want %d messages and at most %d reads", n, bodies.reads, len(messages), most)
 	}
 }
 
-func TestWaitingJobsOfOneReasonAreHandledTogether(t *testing.T) {
+func TestWaitingJobsWithTheSameReasonAreMerged(t *testing.T) {
 	w := New(Config{})
 	for i, why := range []Reason{Rejected, Rejected, Expired, Rejected} {
 		id := entry.MessageID(9 - i)
@@ -53,7 +53,7 @@ func TestWaitingJobsOfOneReasonAreHandledTogether(t *testing.T) {
 	for _, want := range []string{"[{9 9} {8 8}]", "[]", "[{7 7}]", "[{6 6}]"} {
 		j, _ := w.next()
 		if fmt.Sprint(j.rest) != want {
-			t.Errorf("the job has %v, want %s", j.rest, want)
+			t.Errorf("the job has the ranges %v, want %s", j.rest, want)
 		}
 		w.handled(j)
 	}

@@ -40,7 +40,7 @@ func (w *Worker) block(j *Job, by *blocker) {
 
 // unblock makes a blocker's backlogs runnable. REQUIRES: mu held.
 func (w *Worker) unblock(o *blocker) {
-	if !w.mu.stopped { // next finds them itself once the worker has stopped.
+	if !w.mu.stopped { // Once the worker has stopped, w.next finds the blocked backlogs itself.
 		w.mu.runnable = append(w.mu.runnable, o.blocked...)
 	}
 	o.blocked = nil
@@ -72,8 +72,8 @@ func (w *Worker) window(id entry.GroupID) *groupWindow {
 	return g
 }
 
-// admit returns one blocked backlog whose window now has room, or nil. If all were released at
-// once, most would read their messages only to block again. REQUIRES: mu held.
+// admit returns one blocked backlog whose window now has room, or nil. If all backlogs were released
+// at once, most would read their messages and then block again. REQUIRES: mu held.
 func (w *Worker) admit() *backlog {
 	for _, g := range w.mu.windows {
 		if len(g.full.blocked) > 0 && g.hasRoom() && !w.mu.stopped {

@@ -1,5 +1,5 @@
 // Package deadletter publishes dead messages to the dead-letter exchanges of their
-// queues: once, in order, and without holding up anything else.
+// queues: once, in order, and without blocking other work.
 //
 // A broker has one Worker. The leader of a queue group (package queuegroup) hands it a Job when
 // messages die: they are rejected, expire, are requeued too often, or exceed their queue's length
@@ -8,8 +8,8 @@
 //
 // # The life of a job
 //
-//  1. The group's leader logs that the messages are dead, which numbers them. They stay in
-//     their queue. Worker.Take puts the job behind the others of that queue.
+//  1. The group's leader logs that the messages are dead, which assigns each a number. They stay
+//     in their queue. Worker.Take appends the job to the other jobs of that queue.
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
 //  3. It submits the dead letters to the groups of their queues (publish.go).
@@ -22,7 +22,7 @@
 // leader finds them and dead-letters them again. The target queues recognize the
 // repeated dead letters by their numbers: see "Dead letters" in package queue.
 //
-// Below format level 2 deaths have no numbers. Then a dead letter may be enqueued twice,
+// Below format level 2, dead messages have no numbers. Then a dead letter may be enqueued twice,
 // and the next leader may deliver its message again.
 //
 // As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.

@@ -5,7 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// AwaitBlocked waits until a backlog waits for room in a group's window.
+// AwaitBlocked returns once a backlog is blocked because the group's window is full.
 func (w *Worker) AwaitBlocked(g entry.GroupID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -29,7 +29,7 @@ type Link func(*gateway.Message) bool
 func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
 func (Link) Room(string, int) bool                              { return true }
 
-// FromLeader passes a gateway a message from its current leader.
+// FromLeader passes a message to a gateway, as if it came from the gateway's current leader.
 func FromLeader(w *gateway.Client, m *gateway.Message) {
 	_, m.Term = w.Known()
 	w.Receive(w.Leader(), m)

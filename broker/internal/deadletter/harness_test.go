@@ -32,8 +32,8 @@ type workerTest struct {
 	published byte // number of messages so far; also the next message's body
 }
 
-// newWorkerTest starts a worker with the given number of groups, numbered from 1. change may modify
-// its configuration.
+// newWorkerTest starts a worker with the given number of groups, numbered from 1. The function
+// "change" may modify the worker's configuration.
 func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadletter.Config)) *workerTest {
 	u := &workerTest{t: t, groups: make(map[entry.GroupID]*queuegroup.Group), gateways: make(map[entry.GroupID]*gateway.Client)}
 	u.topology.state = topology.New()
@@ -152,7 +152,7 @@ func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 func (u *workerTest) expect(g entry.GroupID, id entry.QueueID, ready, unacked uint64) {
 	u.t.Helper()
 	if c, err := u.gateways[g].Count(u.t.Context(), id); err != nil || c.Ready != ready || c.Unacked != unacked {
-		u.t.Errorf("%d ready, %d unacked, want %d, %d; %v", c.Ready, c.Unacked, ready, unacked, err)
+		u.t.Errorf("the queue has %d ready and %d unacked messages, want %d and %d (error: %v)", c.Ready, c.Unacked, ready, unacked, err)
 	}
 }
 
