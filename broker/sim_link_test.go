@@ -22,8 +22,8 @@ type simOut struct {
 	progress                time.Duration
 	arrives                 time.Duration // arrival time of the previous frame
 	fullUntil               time.Duration
-	// consumed is how many of the written messages were credited back, for the Transfer class.
-	// refused is true if a send found no room.
+	// For the Transfer class, consumed counts the written messages that the receiver has credited
+	// back, and queued counts those that are not written yet. refused is true if a send found no room.
 	consumed, queued uint64
 	refused          bool
 }
@@ -90,7 +90,8 @@ func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	})
 }
 
-// frame sends the message with the given number in a link's life. Number 0 opens the life.
+// frame sends the message with the given number in a link's life. A frame with number 0 begins
+// that life.
 func (b *simBackbone) frame(key simLinkKey, l *simOut, life, number uint64, payload []byte) {
 	s := b.s
 	p, to := b.p, l.to
@@ -162,7 +163,7 @@ func (b *simBackbone) ack(class backbone.Class, to *simProcess, life, number uin
 	})
 }
 
-// gap tells the sender that a link's life is over.
+// gap tells the sender that a frame is missing, which ends the link's current life.
 func (b *simBackbone) gap(class backbone.Class, to *simProcess, life uint64) {
 	key := simLinkKey{class, b.p.of.name}
 	b.gram(b.p, to.of, func(p *simProcess) {

@@ -198,7 +198,7 @@ func (l *simLog) held(index uint64) (replicate.Entry, bool) {
 	return e, ok
 }
 
-// readable is like held, but also returns refilled entries.
+// readable is like the method held, but also returns entries that were added with Refill.
 func (l *simLog) readable(index uint64) (replicate.Entry, bool) {
 	e, ok := l.held(index)
 	if !ok {
@@ -207,7 +207,7 @@ func (l *simLog) readable(index uint64) (replicate.Entry, bool) {
 	return e, ok
 }
 
-// lacks reports whether an entry would be missing after a checkpoint beyond it.
+// lacks reports whether an entry would be missing if a checkpoint at a later index replaced the log.
 func (l *simLog) lacks(index uint64) bool {
 	if _, there := l.refilled[index]; there {
 		return false
@@ -238,7 +238,7 @@ func (l *simLog) raise(at entry.Position, state []byte) {
 	maps.DeleteFunc(l.refilled, func(i uint64, _ replicate.Entry) bool { return i <= at.Index })
 }
 
-// compact moves the entries up to the new floor into bodies, and drops the released ones.
+// compact moves the entries up to the new floor into l.bodies, and drops the released entries.
 func (l *simLog) compact(upto uint64) {
 	n := min(upto, l.last().Index) - l.floor.Index
 	for _, e := range l.entries[:n] {

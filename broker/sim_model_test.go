@@ -15,7 +15,7 @@ import (
 )
 
 // simModel is a simple reference model of the queues. It applies each committed entry when the
-// first broker does, and records the answers that clients got.
+// first broker applies it, and records the answers that clients got.
 type simModel struct {
 	s        *simulation
 	groups   map[entry.GroupID]*simModelGroup
@@ -34,7 +34,7 @@ type simEntry struct {
 	index uint64
 }
 
-// simPlace is a queue in one of the groups that have it.
+// simPlace identifies a queue within one group. During a relocation, two groups have the queue.
 type simPlace struct {
 	queue entry.QueueID
 	group entry.GroupID
@@ -69,7 +69,7 @@ type simMessage struct {
 	settledAt time.Duration
 	seen      bool // a client has received the message
 	acked     bool // a client has acked the message
-	// deadLettered is true once every leader must dead-letter the message.
+	// deadLettered is true once the log obliges every leader to dead-letter the message.
 	deadLettered bool
 	// carried is true if the message was transferred to the queue's next group.
 	carried bool
@@ -260,8 +260,8 @@ func (m *simModel) settle(q *simQueue, id entry.MessageID) {
 }
 
 // given is called when a broker receives a delivery from the leader of a term. A deposed leader
-// must not deliver. But its earlier deliveries may arrive late at a broker whose pause was too
-// short to be noticed.
+// must not deliver. But its earlier deliveries may arrive late if the receiving broker was paused
+// for so short a time that it did not notice the pause.
 func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, term uint64) {
 	g := m.groups[by]
 	since := g.since
@@ -297,7 +297,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 			ch, d.Queue, d.Message, message.content, d.Redelivered, term, h.by, h.at, h.term)
 	}
 	if n := len(message.holds); n > 0 && message.holds[n-1].by == ch && !ch.closed {
-		s.fatalf("%s gets %d/%d %s in term %d, although it alone has held the message since %v", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
+		s.fatalf("%s gets %d/%d %s in term %d, although the same channel has held the message since %v", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
 	}
 	// A paused broker may still deliver a message that expired meanwhile. A new leader may deliver a
 	// message that its predecessor dead-lettered.
@@ -361,15 +361,15 @@ type simActive struct {
 	at time.Duration
 }
 
-// gone reports whether another consumer may be active by now.
+// gone reports whether this consumer may have been replaced as the active consumer by now.
 func (a *simActive) gone() bool {
 	return a == nil || a.by.closed || a.by.disturbed(a.at) || slices.ContainsFunc(a.by.consumers, func(c *simConsumer) bool {
 		return a.by.first[c.ID] == a.id && c.leaves
 	})
 }
 
-// reaches reports whether a group's leader reaches a process. If not, that process's deliveries may
-// be reassigned.
+// reaches reports whether a group's leader can reach a process. If it cannot, the leader may
+// deliver that process's unacked messages to other consumers.
 func (s *simulation) reaches(g entry.GroupID, p *simProcess) bool {
 	leader := s.leader(g)
 	return leader == nil || leader == p.of || leader.process.up[p.of.name]

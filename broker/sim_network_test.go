@@ -177,7 +177,7 @@ func (b *simBackbone) hello() {
 	}
 }
 
-// hearsHello handles a hello. heard is this broker's epoch as the sender knows it.
+// hearsHello handles a hello. The argument "heard" is this broker's epoch as the sender knows it.
 func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	p, name := b.p, from.of.name
 	if place, reached := b.places[name]; !reached || place != from.backbone.places[name] || p.heard[name] > from.epoch {
@@ -226,7 +226,7 @@ func (b *simBackbone) bump(name string) {
 	b.s.broker(name).bumpy, b.p.of.bumpy = b.s.now, b.s.now
 }
 
-// disturb notes that one broker lost another.
+// disturb records that this broker has lost contact with the named broker.
 func (b *simBackbone) disturb(name string) {
 	// Don't blame a broker that is alive and was not paused.
 	there, here := b.s.stood(name), b.s.stood(b.p.of.name)

@@ -53,12 +53,12 @@ func (s *simulation) playPart() {
 	}
 	s.playFor(15 * time.Second)
 	if known := alone.process.broker.metadata.Members(); countActive(known) != 5 {
-		s.fatalf("%s, which is cut off, has the members %+v, want them unchanged", alone.name, known)
+		s.fatalf("broker %s is cut off and has the member list %+v, want an unchanged list", alone.name, known)
 	}
 	known := other.process.broker.metadata.Members()
 	for i := range known.Brokers {
 		if b := &known.Brokers[i]; (b.State == topology.Removed) != (b.Name == alone.name) {
-			s.fatalf("%s is cut off, and the others have the members %+v, want it removed", alone.name, known)
+			s.fatalf("broker %s is cut off, and the others have the member list %+v, want only that broker removed", alone.name, known)
 		}
 	}
 }

@@ -24,8 +24,8 @@ type simPlan struct {
 
 	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
-	// The odds that a datagram is dropped, a link's frame is lost, or a full link refuses a message.
-	// slow is the longest delay of a message.
+	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
+	// that a link is full and refuses a message. slow is the longest delay of a message.
 	drop, lose, full int
 	slow             time.Duration
 
@@ -51,9 +51,9 @@ type simPlan struct {
 	// single gives the second queue a single active consumer.
 	single  bool
 	timeout time.Duration
-	// least is the minimum duration of the fault phase. A broker needs seconds to leave.
+	// least is the minimum duration of the fault phase. Removing a broker takes several seconds.
 	least time.Duration
-	// work is the longest that a client holds a message before it acks.
+	// work is the longest time for which a client holds a message before acking it.
 	work time.Duration
 	// linger is how long acks wait to share an entry.
 	linger time.Duration

@@ -41,7 +41,8 @@ func (s *simulation) changePolicy(by *simProcess) {
 // simMaxQueues is how many queues the vhost "full" may have.
 const simMaxQueues = 2
 
-// declareMore registers another queue in the vhost "full", which may exceed its limit.
+// declareMore tries to register another queue in the vhost "full", even if the vhost has reached
+// its queue limit.
 func (s *simulation) declareMore(by *simProcess) {
 	if by.broker.metadata.FormatLevel() < 1 {
 		return
@@ -62,8 +63,8 @@ func (s *simulation) declareMore(by *simProcess) {
 	}()
 }
 
-// obeys describes the first violation that it finds, or returns "". A violation is a copy of a
-// queue whose settings differ from its policies, or a broker with more queues than a limit allows.
+// obeys describes the first violation that it finds, or returns "". There are two kinds: a copy of
+// a queue has settings that differ from its policies, or a broker has more queues than a limit allows.
 func (s *simulation) obeys() string {
 	for _, b := range s.brokers {
 		queues := 0

@@ -29,7 +29,7 @@ type simProducer struct {
 	unconfirmed []simNumbered
 }
 
-// user returns the producer's user. In half of the runs it is "", as it is below format level 1.
+// user returns the producer's user. Half of the runs use "", as brokers do below format level 1.
 func (c *simProducer) user() string {
 	if c.s.seed%2 == 0 {
 		return ""
@@ -47,8 +47,8 @@ type simNumbered struct {
 	size   int // bytes of padding after the body
 }
 
-// simConnection is a producer's connection to a broker. The broker reads it in order, with delays,
-// and even after the producer has abandoned it.
+// simConnection is a producer's connection to a broker. The broker reads from it in order and with
+// delays, and goes on reading after the producer has abandoned the connection.
 type simConnection struct {
 	of   *simProducer
 	p    *simProcess
@@ -197,7 +197,7 @@ func (n *simConnection) submitTo(group entry.GroupID, publishes []simNumbered) {
 }
 
 // told handles the confirm or nack of publishes. A confirmed publish must be enqueued exactly once,
-// even if the producer no longer waits for it.
+// even if the producer no longer waits for the confirm.
 func (n *simConnection) told(publishes []simNumbered, quorum replicate.Quorum, o raftgroup.Outcome) {
 	c, s := n.of, n.of.s
 	s.tell("%s gets the result of %v: %v", c.name, publishes, o.Err)

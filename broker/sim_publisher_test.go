@@ -45,7 +45,7 @@ func (c *simPublisher) waits() string {
 }
 
 // draw picks random target queues that are all in one group, as far as this broker knows. It
-// returns none if the first queue is about to move.
+// returns no queues if the first queue that it picks is about to be relocated.
 func (p *simProcess) draw(most int) (queues []entry.QueueID, group entry.GroupID) {
 	s := p.s
 	all := s.published()

@@ -16,7 +16,7 @@ type simConfirm struct {
 	by      *simProcess
 }
 
-// early reports whether the confirm's quorum can be met before the commit.
+// early reports whether the confirm's ack quorum can be met before the entry is committed.
 func (c *simConfirm) early(s *simulation) bool {
 	quorums := c.by.broker.metadata.AckQuorums()
 	return quorums.Disks(c.quorum) < quorums.Disks(replicate.QuorumMajority)
@@ -33,12 +33,13 @@ func (m *simModel) confirmed(c *simConfirm) {
 	}
 	disks, want := m.disks(c), c.by.broker.metadata.AckQuorums().Disks(c.quorum)
 	if disks < want && !(c.early(m.s) && m.replaced(c)) {
-		m.s.fatalf("%s is confirmed with a quorum of %d disks but is on only %d", c.content, want, disks)
+		m.s.fatalf("message %s is confirmed with a quorum of %d disks, but only %d disks have it", c.content, want, disks)
 	}
 }
 
-// replaced reports whether a new leader was elected after the confirming leader. The new leader's
-// first entry may overwrite the confirmed entry, even before that broker starts to lead.
+// replaced reports whether a new leader was elected after the leader that confirmed the message.
+// The new leader's first entry may overwrite the confirmed entry, even before the new leader starts
+// to serve the group.
 func (m *simModel) replaced(c *simConfirm) bool {
 	_, term := c.by.broker.gateways.Get(c.group).Known()
 	return term < m.groups[c.group].elected
@@ -75,7 +76,7 @@ func (l *simLog) contains(content string) bool {
 
 // kept checks that every confirmed message was enqueued, unless its quorum allows the loss. A
 // message must never be lost if the gateway of a running broker still held it. With a quorum below
-// the majority, a message may be lost only if an election heard from too few brokers.
+// the majority, a message may be lost only if too few brokers took part in an election.
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {

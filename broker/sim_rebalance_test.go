@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// move asks for a copy of a group to move to another broker. The brokers move the copy back if
-// their shares become uneven.
+// move asks for a copy of a group to move to another broker. If the copies are then spread
+// unevenly, the brokers move the copy back.
 func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	members := by.broker.layout.Members()
 	has, lacks := members.Groups[g].Brokers, []uint64(nil)
@@ -85,7 +85,8 @@ func (b *simBroker) join() {
 	}()
 }
 
-// played lets a background goroutine run do on the driver, before the next event.
+// played lets a background goroutine run a function on the driver (the goroutine that runs the
+// simulation's events), before the next event.
 func (p *simProcess) played(what string, do func() error) error {
 	done := make(chan error, 1)
 	p.s.posted.post(p.of.name+" "+what, func() {
@@ -173,7 +174,7 @@ func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 func (p *simProcess) settled() string {
 	for g := range p.s.groups() {
 		if has, wanted := p.groups[g] != nil, p.broker.layout.HasCopy(p.of.name, g); has != wanted {
-			return fmt.Sprintf("%s has a copy of group %d: %v, want %v", p.of.name, g, has, wanted)
+			return fmt.Sprintf("broker %s: has a copy of group %d = %v, want %v", p.of.name, g, has, wanted)
 		}
 		if members := p.broker.layout.Members(); len(members.Groups[g].Before) > 0 {
 			return fmt.Sprintf("group %d is still moving to the brokers %v", g, members.Groups[g].Brokers)

@@ -93,7 +93,7 @@ type simMove struct {
 	fresh  bool // the state machine has not applied the adoption yet
 	number uint64
 	from   *simQueue
-	limits []entry.MessageID // the last message id of each priority level at the adoption
+	limits []entry.MessageID // each priority level's last message id when the group adopted the queue
 	came   map[entry.MessageID]bool
 }
 
@@ -114,7 +114,7 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 }
 
 // adopted updates the model with the message ids that the new group knows. Nothing is published
-// meanwhile, but waiting dead letters arrive at once if the relocation is cancelled.
+// during a relocation, but waiting dead letters arrive at once if the relocation is cancelled.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
@@ -135,7 +135,7 @@ func (m *simModel) abandon(at simPlace, number uint64) {
 		return
 	}
 	if q.live > 0 {
-		m.s.fatalf("queue %d is dropped by group %d with %d messages, want it empty", at.queue, at.group, q.live)
+		m.s.fatalf("queue %d is dropped by group %d while the queue has %d messages, want none", at.queue, at.group, q.live)
 	}
 	delete(m.queues, at)
 }
@@ -154,7 +154,7 @@ func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	m.s.counts.carried++
 	old.carried = true
 	next := *old
-	// A paused broker's client may have lost the message to another client, and still settle it.
+	// A paused broker's client may still settle the message after another client has received it.
 	next.holds = slices.DeleteFunc(slices.Clone(old.holds), func(h simHold) bool { return h.by.closed || h.by.disturbed(h.at) })
 	next.at, next.carried, next.gone, next.settled = at, false, false, false
 	if next.time = m.groups[at.group].time; op.Kind == queue.EnqueueExpiring { // The message keeps its age.

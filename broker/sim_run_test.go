@@ -59,10 +59,10 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 	}
 }
 
-// A message that was confirmed with only the leader's disk can be lost with that broker, as the
-// table of quorums says. Every run checks that nothing else is lost.
+// If only the leader's disk has a confirmed message, the message can be lost with that broker, as
+// the table of quorums in docs/clusters.md says. Every run checks that nothing else is lost.
 func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
-	const likely = 9 // This seed is known to lose a message, so it saves the search.
+	const likely = 9 // This seed is known to lose a message, so it is tried first.
 	for i := range uint64(40) {
 		seed := (likely + i) % 40
 		plan := drawPlan(seed)

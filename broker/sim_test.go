@@ -43,7 +43,7 @@ var (
 //
 // One goroutine, the driver, runs the events in order. The brokers' background goroutines live in
 // the same testing/synctest bubble, and run only while the driver sleeps until the next event. All
-// goroutines share one processor: see the method beside.
+// goroutines share one processor: see the method simulation.beside.
 //
 //	sim_test.go           time, randomness, and the phases of a run
 //	sim_processor_test.go pinning the processor
@@ -88,12 +88,12 @@ type simulation struct {
 	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
 	processor    simProcessor
 	posted       simPosts
-	// calm is true once no more faults are injected. ending is true once clients start no new work.
+	// "calm" is true once no more faults are injected. "ending" is true once clients start no new work.
 	calm, ending, populated, over bool
 	// lull is the time until which clients stay idle, so that groups become quiescent.
 	lull time.Duration
-	// troubled is the last time when running brokers lost contact, which allows redeliveries.
-	// paused is the last time when a broker was paused.
+	// "troubled" is the last time when running brokers lost contact; such a loss allows redeliveries.
+	// "paused" is the last time when a broker was paused.
 	troubled, paused time.Duration
 
 	publishers, channels uint64 // counters for client names
@@ -110,7 +110,7 @@ type simulation struct {
 type simCounts struct {
 	steps, published, confirmed, refused, delivered, acked, redelivered, excused, got, overtaken int
 	feigned                                                                                      int // first deliveries that were marked as redelivered
-	repeated, dropped                                                                            int // duplicates that producers published, and that groups dropped
+	repeated, dropped                                                                            int // duplicates published by producers; duplicates dropped by groups
 	checkpoints, installed, unclean, forgotten, dead, deadAgain                                  int
 	crashes, pauses, cuts, stops, transfers, moves, leaders, full, lost, stalls, breaks, torn    int
 	leaves, removed, rehomes, policies, rehomed, carried                                         int
@@ -181,8 +181,8 @@ func newSimulation(t testing.TB, seed uint64, plan simPlan) *simulation {
 	return s
 }
 
-// simulate runs a simulation with the given number of fault steps, and returns the hash of its
-// history.
+// simulate runs a simulation that injects faults for the given number of steps. It returns the
+// hash of the run's history.
 func simulate(t *testing.T, seed uint64, plan simPlan, steps int) (s *simulation, hash uint64) {
 	inBubble(t, seed, plan, func(played *simulation) { s, hash = played, played.run(steps) })
 	return s, hash
@@ -261,7 +261,7 @@ func (w simLogWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// after schedules do to run after d.
+// after schedules the function "do" to run after the duration d.
 func (s *simulation) after(d time.Duration, do func()) {
 	s.next++
 	heap.Push(&s.events, simEvent{s.now + d, s.next, do})
@@ -270,7 +270,7 @@ func (s *simulation) after(d time.Duration, do func()) {
 // idle returns how much longer clients must stay idle.
 func (s *simulation) idle() time.Duration { return max(0, s.lull-s.now) }
 
-// between draws a duration.
+// between returns a random duration from low to high.
 func (s *simulation) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(s.random.Int64N(int64(high-low)+1))
 }
@@ -287,7 +287,7 @@ func (s *simulation) tell(format string, args ...any) {
 }
 
 // fatalf ends the run. Every failure includes the text of brokertest.BrokenPromise, so that CI
-// doesn't retry it. Machine load can't make a simulation fail.
+// doesn't retry the test. A retry is pointless, because machine load can't make a simulation fail.
 func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Helper()
 	s.processor.end()
@@ -404,7 +404,8 @@ func (s *simulation) heal() {
 	s.model.final()
 }
 
-// until runs events until holds returns "", and fails the run after limit.
+// until runs events until the function "holds" returns "". It fails the run if that takes longer
+// than limit.
 func (s *simulation) until(limit time.Duration, what string, holds func() string) {
 	deadline := s.now + limit
 	why := "?"

@@ -15,7 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// Start opens the data directory, applies its log, and serves. It returns when clients can connect.
+// Start opens the data directory, applies its log, and starts the listeners. It returns when
+// clients can connect.
 // On failure it leaves nothing running, and the error says what is wrong and where.
 func Start(ctx context.Context, c Config) (*Broker, error) {
 	return startTuned(ctx, c, tuning{})
@@ -40,7 +41,7 @@ func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 func (b *Broker) start(ctx context.Context) (err error) {
 	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
 	configuredCluster := c.Cluster
-	if c.Cluster, err = c.peers(b.logger); err != nil { // The data directory may know other members.
+	if c.Cluster, err = c.peers(b.logger); err != nil { // The data directory may list other members than the config.
 		return err
 	}
 	limits, err := c.socketLimits()

@@ -33,7 +33,7 @@ func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
 // first joins its cluster.
 func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *log.Log) (*cluster.Layout, error) {
 	if b.config.mustJoin() {
-		b.life.SetNotReady("the cluster has yet to let this broker in")
+		b.life.SetNotReady("the cluster has not admitted this broker yet")
 		if err := link.Join(ctx, b.config.Join, store.Incarnation()); err != nil {
 			return nil, err
 		}
@@ -63,7 +63,7 @@ func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 		return err
 	}
 	b.member = b.newMember(b.metadata, copies, cluster.NewMembersKeeper(b.config.Data, layout).Keep)
-	if m := b.metadata.Members(); m != nil { // After a crash the members in the data directory may be stale.
+	if m := b.metadata.Members(); m != nil { // After a crash, the data directory's list of members may be stale.
 		events{b}.OnMembers(m)
 	}
 	logged := store.Groups()
@@ -129,9 +129,9 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 }
 
 const (
-	// recentBytes is the size of a group's cache of recent entries. It is large enough that consumers
-	// that keep up never read the disk. With little memory the size is 1/recentShare of
-	// Config.MemoryLimit. All groups together cache at most recentGroups times that size.
+	// recentBytes is the size of a group's cache of recent entries. It is so large that the broker
+	// never reads the disk for consumers that keep up. If Config.MemoryLimit/recentShare is smaller,
+	// that is the size instead. All groups together cache at most recentGroups times the size.
 	recentBytes  = 20 << 20
 	recentShare  = 16
 	recentGroups = 3

@@ -2,9 +2,9 @@ package broker
 
 import "github.com/mirrormq/mirrormq/broker/internal/survivor"
 
-// Survivor is a stopped broker of a cluster that has permanently lost its majority. Lacks compares
-// it with another survivor, Begin turns it into a new cluster of one broker, and Close leaves it
-// unchanged.
+// Survivor is a stopped broker of a cluster that has permanently lost its majority. The method
+// Lacks compares the broker with another survivor. Begin turns the broker into a new cluster of
+// one, and Close leaves it unchanged.
 type Survivor = survivor.Survivor
 
 // SurvivingGroup describes a survivor's copy of a group.

@@ -124,8 +124,8 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 	again.ExpectChannelError(404, "NOT_FOUND - no queue 'q' in vhost 'v'")
 }
 
-// deletingCore runs a deletion right after the first check of a vhost. That check is the second
-// call of View; the first call reads the cluster's name.
+// deletingCore runs a deletion right after the handshake first checks the vhost. That check is the
+// second call of View; the first call reads the cluster's name.
 type deletingCore struct {
 	amqpserver.Metadata
 	views int
@@ -168,7 +168,7 @@ func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 		b.Metadata().View(func(s *topology.State) { v = s.AccessVersion() })
 		return v
 	}
-	// sent applies a change through a checkpoint instead of an entry.
+	// The function "sent" applies a change through a checkpoint instead of an entry.
 	sent := func(change []byte) {
 		var checkpoint bytes.Buffer
 		b.Metadata().View(func(s *topology.State) {

@@ -78,7 +78,7 @@ func (c Config) validate() error {
 	case brokers == 0 && c.Copies > 1:
 		refuse("copies %d: a broker alone has one", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
-		refuse("copies %d: from 1 to the %d brokers of the cluster", c.Copies, brokers)
+		refuse("copies %d: must be from 1 to the %d brokers of the cluster", c.Copies, brokers)
 	}
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
 		refuse("max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
@@ -106,7 +106,7 @@ func (c Config) validateJoin(refuse func(format string, args ...any)) {
 		return
 	}
 	if len(c.Cluster) > 0 {
-		refuse("cluster and join: give one, to make a cluster or to join one that runs")
+		refuse("cluster and join: give only one of them; cluster creates a new cluster, and join joins a running one")
 	}
 	for _, at := range append([]string{c.Backbone}, c.Join...) {
 		if _, _, err := net.SplitHostPort(at); err != nil {
@@ -133,7 +133,7 @@ func (c Config) validateTLS(refuse func(format string, args ...any)) {
 	case c.NATS == "" && (c.ClusterTLSCert == "" || c.ClusterTLSKey == "" || c.ClusterTLSCA == ""):
 		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
 	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
-		refuse("cluster tls: a certificate needs its key, and a key its certificate")
+		refuse("cluster tls: give both a certificate and its key, or neither")
 	}
 }
 

@@ -20,8 +20,8 @@ const modulePath = "github.com/mirrormq/mirrormq"
 // Revision is the commit that was built, or "" if the build doesn't record it.
 var BuildVersion, Revision = buildVersion(debug.ReadBuildInfo())
 
-// buildVersion extracts MirrorMQ's version from a program's build info. If the program embeds a
-// broker, its own commit belongs to another repository and is ignored.
+// buildVersion extracts MirrorMQ's version from a program's build info. If the program only embeds
+// a broker, the program's commit belongs to another repository and is ignored.
 func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) {
 	if !known {
 		return Version, ""

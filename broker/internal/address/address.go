@@ -58,8 +58,8 @@ func CheckAdvertised(address string) error {
 	return nil
 }
 
-// CheckJoin returns an error if a broker on a loopback address tries to join brokers on
-// another machine, which could not reach it.
+// CheckJoin returns an error if a broker on a loopback address tries to join brokers on another
+// machine, because they could not connect to that address.
 func CheckJoin(listens string, join []string) error {
 	if i := slices.IndexFunc(join, isRemote); i >= 0 && isLoopback(listens) {
 		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: give --backbone an address of this machine in their network", listens, join[i])
@@ -67,21 +67,22 @@ func CheckJoin(listens string, join []string) error {
 	return nil
 }
 
-// MayLeadTo reports whether a founder's configured address may still reach its listener, through
-// DNS or through NAT from another network. This doesn't apply to a broker that joined later, which
-// registered its listener's own address.
+// MayLeadTo reports whether connections to a founder's configured address may still arrive at its
+// listener, through DNS or through NAT from another network. A founder is one of the cluster's
+// initial brokers. A broker that joined later needs no such check, because it registered the address
+// of the listener itself.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {
 		ips, _ := net.LookupHost(host)
 		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
 	}
-	ip := net.ParseIP(host) // nil for a host name, which is in no network
+	ip := net.ParseIP(host) // For a host name, ip is nil and matches no network.
 	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
 // Current returns the address at which other brokers reach a restarted member. A member that
-// listens on a wildcard address keeps its former host, unless it is unreachable there.
+// listens on a wildcard address keeps its former host, unless the others cannot reach it there.
 func Current(listens, former string, others []string) string {
 	host, port, _ := net.SplitHostPort(listens) // The address was validated earlier.
 	if !isWildcardHost(host) {
@@ -122,7 +123,8 @@ func isRemote(address string) bool {
 	return !hasNetwork(func(n *net.IPNet) bool { return n.IP.Equal(ip) })
 }
 
-// hasNetwork reports whether one of this machine's networks matches. It is true if the system doesn't list them.
+// hasNetwork reports whether one of this machine's networks matches. It also returns true if the
+// system cannot list its networks.
 func hasNetwork(matches func(*net.IPNet) bool) bool {
 	own, err := net.InterfaceAddrs()
 	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {

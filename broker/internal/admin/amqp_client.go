@@ -17,12 +17,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Requests that change queues, exchanges and bindings, or that publish or get messages, run over an
-// in-process AMQP connection as the requesting user, as in RabbitMQ. They therefore get the same
-// permissions, limits and error texts as any other client.
+// Some HTTP requests run over an in-process AMQP connection as the requesting user, as in RabbitMQ.
+// They are the requests that change queues, exchanges and bindings, or that publish or get messages.
+// They therefore get the same permissions, limits and error texts as any AMQP client.
 
-// asClient calls do with a channel in the vhost, opened as the requesting user. On failure it
-// writes the error response and returns false. On success the caller must respond.
+// asClient opens a channel in the vhost as the requesting user, and passes it to the function "do".
+// On failure it writes the error response and returns false. On success the caller must respond.
 func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) bool {
 	if !s.checkVhost(w, r, vhost) {
 		return false
@@ -80,7 +80,7 @@ func (s *Server) alarm() string {
 
 func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) error {
 	user := viewerOf(r).name
-	if user == "" { // The AMQP side would count this as a wrong password.
+	if user == "" { // The AMQP server would count an empty user name as a wrong password.
 		return fmt.Errorf("%w: this needs a user with permissions in the virtual host: the data directory's token has none", httpapi.ErrForbidden)
 	}
 	socket, err := s.config.Source.Connect(remoteAddr(r), user)
@@ -106,7 +106,7 @@ func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do
 	if err == nil || errors.As(err, &refusal) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err) // AMQP can't encode the request, such as a name of 256 bytes.
+	return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err) // AMQP can't encode the request: for example, a name has 256 bytes.
 }
 
 // created responds with 201, or with 204 if the object already existed.

@@ -14,8 +14,8 @@ import (
 const (
 	// streamTimeout is the timeout for each read or write on a stream.
 	streamTimeout = time.Minute
-	// drainTime is how long the server keeps reading a backup that it has refused, so that the client
-	// gets the response before the connection breaks.
+	// drainTime is how long the server keeps reading an uploaded backup after refusing to restore it,
+	// so that the client gets the response before the connection breaks.
 	drainTime = 5 * time.Second
 )
 
@@ -26,7 +26,8 @@ func (s *Server) backupRoutes() []route {
 	}
 }
 
-// selectionOf parses the request's selection. On failure it writes the error response.
+// selectionOf parses the vhost and queue that the request selects. On failure it writes the error
+// response.
 func selectionOf(w http.ResponseWriter, r *http.Request) (selected topology.Selection, ok bool) {
 	query := r.URL.Query()
 	selected = topology.Selection{Vhost: query.Get("vhost"), Queue: query.Get("queue")}
@@ -67,7 +68,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	both := s.streams.newStream(w, r)
 	defer both.close()
-	_ = both.control.EnableFullDuplex() // This fails only for writers in tests.
+	_ = both.control.EnableFullDuplex() // This fails only with the response writers that tests use.
 	started, by := time.Now(), viewerOf(r).name
 	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
@@ -131,8 +132,8 @@ func (s *stream) close() {
 	delete(s.of.open, s)
 }
 
-// extend sets a deadline unless the server is stopping. set is a method of control, and fails only
-// for writers in tests.
+// extend sets a deadline unless the server is stopping. The argument "set" is a method of
+// s.control; it fails only with the response writers that tests use.
 func (s *stream) extend(set func(time.Time) error, until time.Time) error {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()

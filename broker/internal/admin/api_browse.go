@@ -20,7 +20,7 @@ const (
 	defaultBrowsed, maxBrowsed = 50, 1000
 	// defaultPayload is the number of body bytes shown by default.
 	defaultPayload, maxPayload = 50_000, 2 << 20
-	// browseTime is the timeout for browsing. It expires if the queue has no leader, for example.
+	// browseTime is the timeout for browsing. A request times out if the queue has no leader, for example.
 	browseTime = 5 * time.Second
 )
 
@@ -89,7 +89,7 @@ func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
 // its full length.
 func payloadView(body []byte, size int) (payload, encoding string) {
 	text := body
-	if len(body) < size { // The cut may have split a character.
+	if len(body) < size { // The truncation may have split a character.
 		for i := max(len(body)-utf8.UTFMax+1, 0); i < len(text); i++ {
 			if !utf8.FullRune(body[i:]) {
 				text = body[:i]

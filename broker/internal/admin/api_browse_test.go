@@ -16,7 +16,7 @@ func TestATruncatedTextIsStillShownAsText(t *testing.T) {
 	}
 	for body, size := range map[string]int{"\xffabcde": 100, "ab\xff": 100, "\x80": 100, "ab\xe6": 3} {
 		if got, encoding := payloadView([]byte(body), size); encoding != "base64" {
-			t.Errorf("%q of %d bytes is shown as %s %q, want base64", body, size, encoding, got)
+			t.Errorf("the prefix %q of a body of %d bytes is shown as %s %q, want base64", body, size, encoding, got)
 		}
 	}
 }

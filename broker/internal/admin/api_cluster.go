@@ -14,8 +14,8 @@ import (
 // transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
 const transferTime = 5 * time.Second
 
-// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
-// brokers for the mirrors' progress in the groups that they lead.
+// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks each other
+// broker for the mirrors' progress in the groups that the other broker leads.
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan httpapi.Cluster, 1)
 	go func() { asked <- s.config.Source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
@@ -77,7 +77,8 @@ const (
 	decisionTime = 5 * time.Second
 )
 
-// onMember returns a handler that calls do, with a timeout, for the broker named in the request.
+// onMember returns a handler that calls the function "do" for the broker named in the request. The
+// argument "within" is the timeout of that call.
 func (s *Server) onMember(within time.Duration, do func(context.Context, string) error) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
 		var request httpapi.Member

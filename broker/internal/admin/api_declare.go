@@ -49,8 +49,8 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 	}
 }
 
-// queueExists reports whether the queue exists, and responds with 404 if not. Over AMQP, deleting a
-// missing queue is not an error.
+// queueExists reports whether the queue exists, and responds with 404 if not. The check is needed
+// because AMQP does not report an error when a missing queue is deleted.
 func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []string) bool {
 	if !s.checkVhost(w, r, args[0]) {
 		return false
@@ -102,7 +102,7 @@ func isSet(r *http.Request, flag string) bool { return r.URL.Query().Get(flag) =
 type ends struct {
 	vhost, source, destination string
 	toExchange                 bool
-	key                        string // "" for all
+	key                        string // "" selects all bindings between the source and the destination
 }
 
 func endsOf(args []string, toExchange bool) ends {
@@ -113,7 +113,7 @@ func endsOf(args []string, toExchange bool) ends {
 	return e
 }
 
-// between returns all bindings between two ends.
+// between returns all bindings from e's source to e's destination.
 func (s *Server) between(e ends) []httpapi.Binding {
 	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *httpapi.Binding) bool { return b.Source == e.source })
 }

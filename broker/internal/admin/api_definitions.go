@@ -84,7 +84,8 @@ type bindingDefinition struct {
 	Arguments       arguments `json:"arguments"`
 }
 
-// export writes the definitions of the cluster, or of one vhost. A vhost's export omits its name.
+// export writes the definitions of the cluster, or of one vhost. The export of one vhost omits the
+// vhost's name.
 func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	d := exportFile{
 		RabbitVersion: httpapi.FollowedRabbitMQ, RabbitMQVersion: httpapi.FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,

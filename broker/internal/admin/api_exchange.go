@@ -34,7 +34,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ht
 	if ownOnly(r) {
 		return s.exchangeView
 	}
-	s.rates.asked.Store(askedRounds) // Sampling drops the totals of deleted exchanges.
+	s.rates.asked.Store(askedRounds) // Start sampling, which also drops the stored totals of deleted exchanges.
 	others := make(map[httpapi.QueueName]*httpapi.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
 	replies := s.askOthers(w, r, path)
@@ -150,7 +150,8 @@ func writeBindings(w http.ResponseWriter, r *http.Request, list []httpapi.Bindin
 	writeUnsorted(w, r, list, compareBindings, func(b *httpapi.Binding) string { return b.Destination }, newBindingView)
 }
 
-// compareBindings orders bindings in lists. Unlike cmp.Or it stops at the first difference.
+// compareBindings orders bindings in lists. It does not use cmp.Or, which would compare all fields
+// even after the first difference.
 func compareBindings(a, b httpapi.Binding) int {
 	switch {
 	case a.Vhost != b.Vhost:

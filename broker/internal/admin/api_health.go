@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// healthRoutes returns RabbitMQ's health checks, used by load balancers, monitoring and rolling
-// restart scripts. MirrorMQ's own checks are /healthz and /readyz.
+// healthRoutes returns the routes of RabbitMQ's health checks. Load balancers, monitoring systems
+// and scripts for rolling restarts use them. MirrorMQ's own checks are /healthz and /readyz.
 func (s *Server) healthRoutes() []route {
 	var routes []route
 	add := func(path string, check func(args []string) object) {
@@ -51,8 +51,8 @@ func (s *Server) healthRoutes() []route {
 // object is a JSON object.
 type object = map[string]any
 
-// failed builds the result of a failed check; more holds key/value pairs with details. A check that
-// passes returns nil, or an object without a "reason".
+// failed builds the result of a failed check. The argument "more" holds key/value pairs with
+// details. A check that passes returns nil, or an object without a "reason".
 func failed(reason string, more ...any) object {
 	answer := object{"reason": reason}
 	for pair := range slices.Chunk(more, 2) {
@@ -61,8 +61,8 @@ func failed(reason string, more ...any) object {
 	return answer
 }
 
-// wrongParameter builds the result of a check with invalid parameters. It says nothing about the
-// broker's health.
+// wrongParameter builds the result of a check with invalid parameters. Such a result says nothing
+// about the broker's health.
 func wrongParameter(reason string) object { return object{"error": reason} }
 
 func writeCheck(w http.ResponseWriter, answer object) {

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// limitNames lists the valid limits of vhosts (false) and of users (true).
+// limitNames lists the valid limit names. The key is false for vhosts and true for users.
 var limitNames = map[bool][]string{false: {"max-connections", "max-queues"}, true: {"max-connections", "max-channels"}}
 
 func (s *Server) limitRoutes() []route {
@@ -78,7 +78,7 @@ func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []strin
 	s.writeLimits(w, r, true, args, func(string) bool { return true })
 }
 
-// parseLimit parses one limit. If it is invalid, problem holds RabbitMQ's error text.
+// parseLimit parses one limit. If it is invalid, the result "problem" holds RabbitMQ's error text.
 func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most int64, problem string) {
 	switch {
 	case !slices.Contains(limitNames[of.User], name) && of.User:
@@ -94,8 +94,8 @@ func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most in
 	return 0, problem
 }
 
-// decodeLimits decodes an object of limits. It also accepts [], which RabbitMQ exports for no
-// limits.
+// decodeLimits decodes a JSON object of limits. It also accepts [], which RabbitMQ exports if there
+// are no limits.
 func decodeLimits(text []byte) (values map[string]json.RawMessage, ok bool) {
 	var list []any
 	if json.Unmarshal(text, &list) == nil && list != nil {
@@ -129,7 +129,7 @@ func decodeValue(w http.ResponseWriter, r *http.Request) (json.RawMessage, bool)
 		return nil, false
 	}
 	if body.Value == nil {
-		badRequest(w, "[{key_missing,value}]") // RabbitMQ's words.
+		badRequest(w, "[{key_missing,value}]") // RabbitMQ uses this text.
 		return nil, false
 	}
 	return body.Value, true
@@ -148,7 +148,7 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 	s.change(w, r, "limit put over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
 		err := s.config.Source.PutLimits(r.Context(), of, map[string]*int64{name: &most})
 		if of.User && errors.Is(err, httpapi.ErrNotFound) {
-			err = fmt.Errorf("%w: no_such_user: %s", httpapi.ErrInvalid, of.Name) // RabbitMQ's code and word.
+			err = fmt.Errorf("%w: no_such_user: %s", httpapi.ErrInvalid, of.Name) // RabbitMQ uses this status code and text.
 		}
 		return false, err
 	})

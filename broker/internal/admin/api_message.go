@@ -42,7 +42,8 @@ type properties struct {
 	AppID           string    `json:"app_id,omitempty"`
 }
 
-// UnmarshalJSON implements json.Unmarshaler. It accepts [], the empty object of PHP and Erlang.
+// UnmarshalJSON implements json.Unmarshaler. It accepts [], which PHP and Erlang write for an empty
+// object.
 func (p *properties) UnmarshalJSON(text []byte) error {
 	type plain properties
 	if string(text) == "[]" {

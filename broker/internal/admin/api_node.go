@@ -59,7 +59,7 @@ func (s *Server) totals() figures.Totals {
 	return totals
 }
 
-// setQueues copies the numbers that are sums over queues.
+// setQueues copies into t the totals that are sums over all queues.
 func setQueues(t *figures.Totals, from figures.Totals) {
 	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
 }
@@ -74,7 +74,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	for _, a := range s.askOthers(w, r, path) {
 		var other httpapi.Overview
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
-			v.ForgetRates() // The broker is up, so its clients may be busy.
+			v.ForgetRates() // That broker is up and its clients may be busy, so the rates are unknown.
 			continue
 		}
 		s.rates.peers.take(wholeBroker, a.broker, asked, other.Totals())
@@ -93,8 +93,9 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	s.rates.peers.addTo(wholeBroker, v.Totals())
 }
 
-// narrow recounts totals over only the objects that the viewer may see, and returns the rates of
-// their queue lengths. As in RabbitMQ, the message counters still cover all vhosts.
+// narrow recounts the totals over only the objects that the viewer may see. It returns the rates at
+// which the visible queues' lengths change. As in RabbitMQ, the message counters still cover all
+// vhosts.
 func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.QueueTotals) {
 	source, mayAccess := s.config.Source, viewer.cachedMayAccess()
 	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes, totals.Queues, totals.Consumers = 0, 0, 0, 0, 0
@@ -193,7 +194,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 		return
 	}
 	if body.Name == nil || *body.Name == "" {
-		badRequest(w, "[{key_missing,name}]") // RabbitMQ's words.
+		badRequest(w, "[{key_missing,name}]") // RabbitMQ uses this text.
 		return
 	}
 	s.change(w, r, "cluster named over http", *body.Name, func(r *http.Request) (bool, error) {
@@ -202,7 +203,8 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 	})
 }
 
-// resetStatistics clears the sample history. It leaves the counters, which are kept per client.
+// resetStatistics clears the history of samples. It does not reset the counters, which are kept per
+// client.
 func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []string) {
 	s.rates.clearHistory()
 	w.WriteHeader(http.StatusNoContent)
@@ -230,7 +232,7 @@ func (s *Server) nodeMemory(w http.ResponseWriter, r *http.Request, args []strin
 	s.writeMemory(w, r, args[0], s.config.Source.Node().MemoryUsed)
 }
 
-// nodeMemoryShares is like nodeMemory, in percent of the total.
+// nodeMemoryShares is like nodeMemory, but reports percentages of the total.
 func (s *Server) nodeMemoryShares(w http.ResponseWriter, r *http.Request, args []string) {
 	s.writeMemory(w, r, args[0], 100)
 }

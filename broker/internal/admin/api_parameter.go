@@ -105,8 +105,8 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 	}
 }
 
-// mayChange reports whether the viewer may change p, and writes the error response if not. Limits
-// and operator policies require an administrator here too, as on their own routes.
+// mayChange reports whether the viewer may change p, and writes the error response if not. Only an
+// administrator may change limits and operator policies, the same rule as on their own routes.
 func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
@@ -138,7 +138,7 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 func parameterProblem(p *topology.Parameter) string {
 	switch p.Component {
 	case policyComponent:
-		return "policies may not be set using this method" // RabbitMQ's words.
+		return "policies may not be set using this method" // RabbitMQ uses this text.
 	case operatorPolicies:
 		_, problem := parameterPolicy(p)
 		return problem
@@ -151,8 +151,8 @@ func parameterProblem(p *topology.Parameter) string {
 	return ""
 }
 
-// upstreamProblem returns why RabbitMQ would reject a federation upstream, or "". MirrorMQ only
-// stores upstreams.
+// upstreamProblem returns why RabbitMQ would reject a federation upstream, or "". MirrorMQ stores
+// upstreams but does not connect to them.
 func upstreamProblem(p *topology.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {

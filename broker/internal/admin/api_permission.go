@@ -70,7 +70,7 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 	}
 	p, missing := body.permission(args[1], args[0])
 	if missing != "" {
-		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ's words.
+		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ uses this text.
 		return
 	}
 	s.change(w, r, "permission put over http", p.User, func(r *http.Request) (bool, error) {

@@ -37,7 +37,7 @@ func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 	}
 }
 
-// policyPath selects the policies that a request's path names.
+// policyPath selects policies by the vhost and name in a request's path.
 type policyPath struct {
 	operator    bool
 	vhost, name string // "" for all
@@ -93,7 +93,8 @@ func newPolicyRequest(p *topology.Policy) policyRequest {
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
-// policy returns the requested policy. If it is invalid, problem holds RabbitMQ's error text.
+// policy returns the requested policy. If it is invalid, the result "problem" holds RabbitMQ's error
+// text.
 func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list
-// connections with a trailing slash, find one by connection_name, and delete it by its escaped
-// name.
+// This test imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list
+// connections through a path that ends in a slash, find one connection by its connection_name, and
+// delete it by its escaped name.
 func TestClientFindsAndClosesItsConnection(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -193,7 +193,7 @@ func TestColumnsParameterSelectsFields(t *testing.T) {
 	}
 }
 
-// RabbitMQ answers OPTIONS without a login, and scripts use that to detect a broker.
+// RabbitMQ answers OPTIONS without a login, and scripts send such a request to detect a broker.
 func TestOptionsNeedNoPassword(t *testing.T) {
 	s := newServer(newFake())
 	for path, want := range map[string]string{
@@ -296,7 +296,7 @@ func TestExchangesBindingsVhostsAndChannels(t *testing.T) {
 	}
 	c := get[object](t, s, "/api/connections/"+escaped)
 	if c["user_provided_name"] != "me" || c["timeout"] != 10.0 || c["connected_at"] != 1767323045000.0 || c["ssl_cipher"] != nil {
-		t.Errorf("connection: %v, want the fake's name, heartbeat and time, and no cipher", c)
+		t.Errorf("connection = %v, want the name, heartbeat and connect time from the fake source, and no cipher", c)
 	}
 	if got := get[[]object](t, s, "/api/vhosts/%2f/connections"); len(got) != 1 {
 		t.Errorf("connections of a vhost: %v, want 1", got)
@@ -400,7 +400,7 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	f.queueList = slices.Delete(f.queueList, 0, 1)
 	s.rates.sample(now.Add(30 * time.Second))
 	if n := len(s.rates.mu.queues); n != 1 {
-		t.Fatalf("%d queues are remembered, want 1", n)
+		t.Fatalf("samples are kept for %d queues after one of two was deleted, want 1", n)
 	}
 }
 
@@ -425,7 +425,7 @@ func TestExchangesAndChannelsAreSampledOnDemand(t *testing.T) {
 			t.Errorf("%s: no objects are sampled after the request, want some", path)
 		}
 		if n := sampled(1); n != 0 {
-			t.Errorf("%s: %d objects are still sampled after askedRounds, want 0", path, n)
+			t.Errorf("%s: %d objects are still sampled after askedRounds rounds without a request, want 0", path, n)
 		}
 	}
 }

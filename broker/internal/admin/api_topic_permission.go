@@ -15,8 +15,8 @@ func newTopicPermissionView(p *topology.TopicPermission) httpapi.TopicPermission
 }
 
 func (s *Server) topicPermissionRoutes() []route {
-	// listed serves the topic permissions of a vhost, a user or both. If the path names both and
-	// nothing matches, it responds with 404, as RabbitMQ does.
+	// The function "listed" serves the topic permissions of a vhost, a user or both. If the path names
+	// both and nothing matches, the response is 404, as in RabbitMQ.
 	listed := func(vhostAt, userAt int) map[string]handler {
 		return map[string]handler{http.MethodGet: func(w http.ResponseWriter, r *http.Request, args []string) {
 			list := filter(s.config.Source.TopicPermissions(), func(p *topology.TopicPermission) bool {
@@ -78,7 +78,7 @@ func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args
 	}
 	p, missing := body.permission(args[1], args[0])
 	if missing != "" {
-		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ's words.
+		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ uses this text.
 		return
 	}
 	s.change(w, r, "topic permission put over http", p.User, func(r *http.Request) (bool, error) {
@@ -98,7 +98,7 @@ func (s *Server) deleteTopicPermission(w http.ResponseWriter, r *http.Request, a
 	s.change(w, r, "topic permission deleted over http", args[1], func(r *http.Request) (bool, error) {
 		err := s.config.Source.DeleteTopicPermission(r.Context(), args[1], args[0], exchange)
 		if exchange != nil && errors.Is(err, httpapi.ErrNotFound) && s.hasTopicPermission(args[1], args[0]) {
-			err = nil // As in RabbitMQ.
+			err = nil // As in RabbitMQ, a missing permission for this one exchange is not an error.
 		}
 		return false, err
 	})

@@ -111,8 +111,8 @@ func (u *userRequest) user(name string) (user definitions.User, problem string) 
 	return user, ""
 }
 
-// putUser creates a user, or changes a user's password and tags. As in RabbitMQ, a request without
-// a password removes the password.
+// putUser creates a user, or changes a user's password and tags. As in RabbitMQ, if the request has
+// no password, the user's current password is removed.
 func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) {
 	var body userRequest
 	if !decode(w, r, &body) {
@@ -128,7 +128,7 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 
 // putWithLimits stores a user and the user's limits. REQUIRES: the limits are valid.
 func (s *Server) putWithLimits(ctx context.Context, u definitions.User, limits json.RawMessage) (created bool, err error) {
-	if u.Password != nil && *u.Password != "" { // An empty password never works, so treat it as none.
+	if u.Password != nil && *u.Password != "" { // Nobody can log in with an empty password, so treat it as no password.
 		u.PasswordHash = s.config.Source.HashPassword(*u.Password)
 	}
 	created, err = s.config.Source.PutUser(ctx, u.User)
