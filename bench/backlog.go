@@ -24,7 +24,8 @@ type BacklogReport struct {
 	Filling time.Duration
 	Filled  procstat.Usage
 	Disk    int64
-	// Killed is set if the broker was killed instead of stopped. Stopping is how long that took.
+	// Killed is set if the broker was killed instead of stopped. Stopping is the time taken to kill
+	// or stop it.
 	Killed   bool
 	Stopping time.Duration
 	// Serving is the time from the restart until the broker reported that it was ready. FirstMessage
@@ -68,7 +69,7 @@ func (r BacklogReport) Write(w io.Writer) error {
 type BacklogOptions struct {
 	Messages, Size int
 	QueueType      string
-	// Kill restarts with SIGKILL instead of a clean stop.
+	// Kill ends the broker with SIGKILL before the restart, instead of stopping it cleanly.
 	Kill bool
 	// Driver is the client to use; nil means AMQP091.
 	Driver driver.Driver

@@ -44,7 +44,7 @@ func buildOf(ctx context.Context, name, path string, others []Peer) (Peer, error
 	if path == "" {
 		return Peer{}, fmt.Errorf("bench: build %s= has no path: use %[1]s=PATH", name)
 	}
-	binary, err := filepath.Abs(path) // Otherwise a name without a slash would be looked up in $PATH.
+	binary, err := filepath.Abs(path) // A name without a slash must not be looked up in $PATH.
 	if err != nil {
 		return Peer{}, err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. binary
-// is the default of --binary: the mirrormq program that scenarios start.
+// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. The
+// argument is the default of --binary, the path of the mirrormq program that scenarios start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",

@@ -19,7 +19,7 @@ func compareCommand(binary string) *cli.Command {
 		"run starts fresh brokers on loopback, in a temporary directory, and stops them before\n" +
 		"the next run. The output shows the medians, the ratios of the medians, and the range\n" +
 		"of the ratios over the rounds. RabbitMQ is Debian's package with quorum queues. The\n" +
-		"others are part of this program. jetstream is a NATS server that syncs its disk\n" +
+		"others are built into this program. jetstream is a NATS server that syncs its disk\n" +
 		"every two minutes; jetstream-sync is the same with sync: always. null is a broker that\n" +
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
@@ -27,9 +27,9 @@ func compareCommand(binary string) *cli.Command {
 		"With --no-worse the command fails unless the ratios of this build to that build are:\n" +
 		report.Bounds() + ".\n\n" +
 		"NAME=URL is any running AMQP 0-9-1 broker. Add the URLs of the other brokers in its\n" +
-		"cluster, and the process ids if they run on this machine. Without process ids,\n" +
-		"its CPU time and memory are not known (-). It keeps running while others are measured,\n" +
-		"and its peak memory covers the whole time since it started:\n\n" +
+		"cluster, and the process ids if they run on this machine. Without process ids, its\n" +
+		"CPU time and memory are not known (-). That broker keeps running while the others are\n" +
+		"measured, and its peak memory covers the whole time since it started:\n\n" +
 		"   mirrormq bench compare --against rabbit4=amqp://guest:guest@127.0.0.1:5672/,$(pidof beam.smp)\n\n" +
 		"For scenarios with messages, the table shows the brokers' CPU time per message and the\n" +
 		"time from a publish to its confirm and to its delivery (end to end). Memory after\n" +
@@ -111,10 +111,11 @@ func compareAction(c *cli.Context) error {
 }
 
 func connectionsFlag() cli.Flag {
-	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of idle connections in the scenario idle"}
+	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of connections in the scenario named idle"}
 }
 
-// judgedRounds is the minimum for --no-worse. With fewer rounds, one outlier decides the result.
+// judgedRounds is the minimum number of rounds for --no-worse. With fewer, one outlier decides the
+// result.
 const judgedRounds = 5
 
 // roundsOf returns the number of rounds to run.
@@ -174,7 +175,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 	return scenarios, nil
 }
 
-// changes describes the flags that were set and that modify a scenario.
+// changes lists the flags that the user set to modify a scenario, with their values.
 func changes(c *cli.Context) string {
 	var given []string
 	for _, flag := range append(scenarioFlags(nil), &cli.IntFlag{Name: "brokers"}, connectionsFlag()) {

@@ -62,8 +62,9 @@ func useAndEnd(ctx context.Context, cluster *launch.Cluster, do func(*launch.Clu
 }
 
 // Compare runs the scenario on each peer in turn, for the given number of rounds, and writes each
-// report to w. Every run gets fresh brokers, unless the peer was already running. Every other round
-// is reversed (A B B A …), so that background load and gradual slowdown affect all peers equally.
+// report to w. Every run gets fresh brokers, unless the peer was already running. Every second
+// round reverses the order of the peers (A B B A …), so that background load and gradual slowdown
+// affect all peers equally.
 //
 // Verification failures appear in the reports. The first peer is the one under test, so its
 // failures are also returned as an error at the end, except in a failover scenario.

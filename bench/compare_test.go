@@ -20,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// built is the program, built once for all tests that start brokers.
+// built records the build of the mirrormq program. All tests that start brokers share one build.
 var built struct {
 	once sync.Once
 	dir  string // removed by TestMain
@@ -206,7 +206,7 @@ func TestBrokersThatDontStartAreTriedAgain(t *testing.T) {
 			return nil
 		})
 		if (err == nil) != want || used != want {
-			t.Errorf("a broker that needs %d starts: error %v, want success = %t", starts, err, want)
+			t.Errorf("with a broker that starts only on attempt %d: got error %v, want success = %t", starts, err, want)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 			t.Errorf("the directory holds %v (error %v), want it empty", left, err)

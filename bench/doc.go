@@ -3,7 +3,7 @@
 // through NATS for JetStream, and starts them as processes (package launch). So the same scenario
 // runs unchanged against MirrorMQ, RabbitMQ and JetStream.
 //
-// Run runs a Scenario, with messages or without (idle.go). Compare runs a scenario on several
+// Run runs a Scenario, which may have no messages (idle.go). Compare runs a scenario on several
 // brokers in turn; it starts them or uses running ones (running.go). Scenarios lists the named
 // scenarios. Idle, Backlog and Pinned measure memory, restart time and disk use. Command is the
 // command line for all of these.
@@ -20,7 +20,7 @@
 //
 // Integers are big endian. The CRC (Castagnoli) covers the rest of the body. "from" is the
 // publisher, and "sequence" counts its messages from 1. "sent at" is in nanoseconds of the load
-// generator's clock. "run id" exposes messages of another run.
+// generator's clock. "run id" identifies the run, so that messages of another run are detected.
 //
 // # Bottlenecks
 //
@@ -28,12 +28,12 @@
 //
 //   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only a quarter
 //     faster than ours. The lean driver costs far less than amqp091-go.
-//   - At full load about 100 messages share each fsync. The remaining overhead is copying, by the
-//     NATS server between brokers (3 to 4 %) and by raft (1 %), and the wait for one batch's fsync
-//     before the next batch is built.
-//   - For single messages the main cost is thread switches. A confirm over three brokers passes
-//     through four processes, and a switch takes 5 to 10 µs. So no thread waits in an fsync, and
-//     Go's monitor thread is woken rarely (package internal/processors).
+//   - At full load about 100 messages share each fsync. Two kinds of overhead remain. One is
+//     copying: by the NATS server between brokers (3 to 4 %), and by raft (1 %). The other is the
+//     wait for one batch's fsync before the next batch is built.
+//   - For single messages the main cost is thread switches. With three brokers, a confirm passes
+//     through four processes, and a switch takes 5 to 10 µs. To save switches, no thread waits in
+//     an fsync, and Go's monitor thread is woken rarely (package internal/processors).
 //   - With one broker a confirm takes little more than one fsync. With three it needs the fsyncs of
 //     two brokers, which are slower on a shared disk. A planned stop takes four fsyncs in a row.
 //   - At a fixed rate, three brokers, their clients and the disk can overload two cores. The machine

@@ -9,8 +9,8 @@ type gap struct {
 	armed         atomic.Bool
 }
 
-// note records an event. Concurrent events may be recorded out of order; the error is at most the
-// time between them.
+// note records an event. Concurrent events may be recorded out of order. The measurement is then
+// wrong by at most the time between those events.
 func (g *gap) note(at int64) {
 	last := g.last.Swap(at)
 	if last == 0 || !g.armed.Load() {

@@ -41,9 +41,9 @@ func (r IdleReport) Write(w io.Writer) error {
 // started later inherit the limit. Raising the limit may need privileges.
 func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
-// Idle opens connections with the given number of channels each, leaves them idle
-// for settle, and reports the broker's memory. Each connection costs this
-// process a few goroutines and buffers of amqp091-go.
+// Idle opens connections with the given number of channels each, leaves them idle for the duration
+// "settle", and reports the broker's memory. In this process, amqp091-go uses a few goroutines and
+// buffers for each connection.
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
 	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
 	if len(target.PIDs) == 0 {
@@ -128,7 +128,8 @@ func closeClients[C io.Closer](clients []C) error {
 	return err
 }
 
-// watchIdle lets the brokers settle for the time of a warm-up, and then measures.
+// watchIdle lets the brokers settle for the scenario's warm-up time, and then measures their CPU
+// time and memory.
 func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error) {
 	if err := r.wait(ctx, r.WarmUp, 0); err != nil {
 		return report.Idle{}, err

@@ -118,7 +118,7 @@ func TestMemoryIsReadAgainAfterARest(t *testing.T) {
 			start := time.Now()
 			result, err := r.play(t.Context(), Target{URLs: []string{"memory"}, PIDs: []int{os.Getpid()}})
 			if took := time.Since(start); err != nil || (result.RestedRSS > 0) != (rest > 0) || took < rest || took > rest+time.Second {
-				t.Errorf("rest %s: got %+v after %s (error %v), want the run to last that long, with RestedRSS only after a rest", rest, result, took, err)
+				t.Errorf("with a rest of %s: got %+v after %s (error %v), want the run to last as long as the rest, and RestedRSS set only if there was a rest", rest, result, took, err)
 			}
 		})
 	}

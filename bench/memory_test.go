@@ -21,10 +21,10 @@ type memoryBroker struct {
 	next      int
 	count     int
 
-	// misbehave returns the bodies to deliver for the n-th message (from 1). No body simulates a
-	// loss, and two simulate a duplicate.
+	// misbehave returns the bodies to deliver for the n-th message (from 1). An empty result
+	// simulates a loss, and two bodies simulate a duplicate.
 	misbehave func(n int, body []byte) [][]byte
-	// nack refuses the n-th publish.
+	// nack reports whether to refuse the n-th publish.
 	nack func(n int) bool
 }
 
@@ -110,8 +110,8 @@ func (c *memoryConsumer) Close() error {
 }
 
 // playInMemory is like Run, but declares no queues. It runs in a synctest bubble, so waiting for a
-// lost message takes no real time and a busy machine delays nothing. Reading the counters takes a
-// millisecond.
+// lost message takes no real time and a busy machine delays nothing. Each read of the broker's
+// counters takes a millisecond of virtual time.
 func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report.Report) {
 	t.Helper()
 	slow := func(context.Context) (Counters, error) {

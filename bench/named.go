@@ -22,8 +22,8 @@ func Scenarios() []Named {
 		return Named{Scenario: s, Brokers: brokers, What: what}
 	}
 	return []Named{
-		change("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed, 2 consumers", 1, func(*Scenario) {}),
-		change("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed, 2 consumers", 3, func(*Scenario) {}),
+		change("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed messages each, 2 consumers", 1, func(*Scenario) {}),
+		change("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed messages each, 2 consumers", 3, func(*Scenario) {}),
 		change("latency", "three brokers, one publisher that waits for each confirm", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window = 1, 1, 1
 		}),
@@ -50,7 +50,7 @@ func Scenarios() []Named {
 			s.Queues, s.Publishers, s.Consumers = 1000, 1000, 1000
 			s.Window, s.Prefetch, s.Rate = 100, 100, 10_000
 		}),
-		change("large-messages", "three brokers, 1 MiB a message, 2 publishers with 16 unconfirmed, 2 consumers", 3, func(s *Scenario) {
+		change("large-messages", "three brokers, 1 MiB a message, 2 publishers with 16 unconfirmed messages each, 2 consumers", 3, func(s *Scenario) {
 			s.Sizes, s.Window, s.Prefetch = Fixed(1<<20), 16, 16
 		}),
 	}

@@ -19,8 +19,7 @@ var (
 	epoch      = time.Now()
 )
 
-// now is the load generator's clock: nanoseconds since the process started,
-// monotonic.
+// now returns the load generator's monotonic clock, in nanoseconds since the process started.
 func now() int64 { return int64(time.Since(epoch)) }
 
 // stamp is the verification header of a body.

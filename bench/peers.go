@@ -19,11 +19,11 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if running is set. The load generator
-	// neither starts nor stops running brokers.
+	// Program is started for each measurement. It is nil if the field "running" is set, which
+	// describes brokers that are already running. The load generator neither starts nor stops them.
 	Program launch.Program
 	running *Target
-	// driver returns the driver for a cluster of that size. It is nil if any AMQP driver works.
+	// driver returns the driver for a cluster of the given size. It is nil if any AMQP driver works.
 	driver func(brokers int) driver.Driver
 	// isNull marks a broker that forms no clusters and stores nothing. One instance stands in for a
 	// cluster of any size.
@@ -226,8 +226,8 @@ func get(ctx context.Context, url string) ([]byte, error) {
 }
 
 // peersOf returns our build, followed by the peers in the list. NAME=PATH is another mirrormq
-// build, and NAME=URL is a running broker. Peers that are not installed are skipped, with the
-// reasons in missing.
+// build, and NAME=URL is a running broker. It skips peers that are not installed, and returns the
+// reasons in the result "missing".
 func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []error, err error) {
 	named, err := splitAgainst(list)
 	if err != nil {

@@ -71,8 +71,8 @@ func (p *publisher) onConfirm(tag uint64, multiple, ack bool) {
 	}
 }
 
-// publish sends until stop is closed or limit messages are sent (0: no
-// limit), then waits until all are confirmed.
+// publish sends messages until the channel "stop" is closed or the limit is reached (0 means no
+// limit). It then waits until all messages are confirmed.
 func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uint64) error {
 	random := rand.New(rand.NewPCG(p.run.id, uint64(p.id)))
 	body := newBody(p.run.Sizes.Largest(), uint64(p.id))
@@ -90,7 +90,7 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 				if err := p.pause(ctx, stop, time.Duration(due-at)); err != nil {
 					return err
 				}
-				continue // check stop again
+				continue // the channel "stop" may have been closed meanwhile
 			}
 			at, due = due, due+int64(p.interval)
 		}
@@ -112,8 +112,8 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 	return p.await(ctx, p.settled)
 }
 
-// pause waits until the next message is due or stop is closed. A long wait ends slightly early, so
-// that the next call can finish it precisely.
+// pause waits until the next message is due or the channel "stop" is closed. A long wait ends
+// slightly early, so that the next call can wait out the remainder with the precise alarm.
 func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.Duration) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)
@@ -135,7 +135,8 @@ func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.D
 	}
 }
 
-// settled reports whether all messages are confirmed. If not, it arms window.wake.
+// settled reports whether all messages are confirmed. If not, it marks the publisher as waiting, so
+// that later confirms signal window.wake.
 func (p *publisher) settled() bool {
 	p.window.mu.Lock()
 	defer p.window.mu.Unlock()
@@ -157,7 +158,7 @@ func (p *publisher) await(ctx context.Context, done func() bool) error {
 			return err
 		case <-ctx.Done():
 			published, confirmed := p.window.counts()
-			return fmt.Errorf("bench: waiting for confirms (%d of %d): %w", confirmed, published, ctx.Err())
+			return fmt.Errorf("bench: waiting for confirms (%d of %d received): %w", confirmed, published, ctx.Err())
 		}
 	}
 	return nil

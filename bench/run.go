@@ -67,8 +67,8 @@ type run struct {
 	id    uint64
 	phase atomic.Int32
 
-	// alarmTail is the final part of a pause between messages. It uses alarm, which is precise but
-	// can't be interrupted.
+	// alarmTail is the length of the final part of a pause between messages. For that part, a
+	// publisher sleeps on its alarm, which is precise but can't be interrupted.
 	alarmTail time.Duration
 
 	confirmLatency, deliveryLatency latencies
@@ -265,7 +265,8 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 }
 
 // limit returns the total number of messages that publisher id sends, or 0 for no limit. Count is
-// an exact limit only without warm-up and duration; otherwise it just ends the measurement.
+// an exact limit only if the scenario has neither a warm-up nor a duration. In other scenarios,
+// reaching Count just ends the measurement.
 func (r *run) limit(id uint32) uint64 {
 	if r.Count == 0 || r.WarmUp > 0 || r.Duration > 0 {
 		return 0
@@ -304,8 +305,8 @@ func (r *run) phases(ctx context.Context, target Target, result *report.Report, 
 	return r.endMeasuring(ctx, target, before, result)
 }
 
-// fillAndDrain replaces phases in a backlog scenario. The drain time counts from when the consumers
-// are connected.
+// fillAndDrain is used instead of run.phases in a backlog scenario. The drain time starts once the
+// consumers are connected.
 func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Report, publish, watch func()) error {
 	before, err := r.snapshot(ctx, target)
 	if err != nil {
@@ -335,9 +336,9 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	return r.endMeasuring(ctx, target, before, result)
 }
 
-// wait waits until duration has passed or the number of confirms reaches confirmed. Zero disables a
-// bound; if both are zero, wait returns at once. If confirmed is set, wait also waits until the
-// consumers have received that many messages.
+// wait waits until the duration has passed or the number of confirms reaches the argument
+// "confirmed". Zero disables either bound; if both are zero, wait returns at once. The second bound
+// is reached only when the consumers have also received that many messages.
 func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64) error {
 	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
 		return nil
@@ -379,8 +380,9 @@ func sum[W any](workers []W, counter func(W) uint64) (total uint64) {
 	return total
 }
 
-// caughtUp reports whether the consumers have received that many messages, or have received nothing
-// for Drain. In the second case verify reports the missing messages.
+// caughtUp reports whether the consumers have received the given number of messages, or have
+// received nothing for the time Scenario.Drain. In the second case, run.verify reports the missing
+// messages.
 func (r *run) caughtUp(messages uint64) bool {
 	if r.FanOut {
 		messages *= uint64(r.Queues)

@@ -17,7 +17,7 @@ import (
 func TestMain(m *testing.M) {
 	cli.HelpFlag = nil // Each command writes to this global, and tests run commands in parallel.
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
-		_ = os.RemoveAll(built.dir) // "" when no test needed it
+		_ = os.RemoveAll(built.dir) // "" if no test built the program
 		os.Exit(status)
 	}))
 }

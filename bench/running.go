@@ -33,7 +33,7 @@ func afterName(item string) string {
 }
 
 // splitAgainst splits the --against list into items and groups them by peer. A running broker's
-// extra URLs and PIDs belong to its group. Items that may be fragments of a URL are refused.
+// extra URLs and PIDs belong to its group. It refuses items that may be fragments of a URL.
 func splitAgainst(list string) ([][]string, error) {
 	var peers [][]string
 	running := false // whether the last peer is a running broker
@@ -83,7 +83,7 @@ func runningOf(items []string, others []Peer) (Peer, error) {
 // check verifies that the URLs are valid AMQP URLs and that the processes exist.
 func (t Target) check() error {
 	for i, one := range t.URLs {
-		// The parser's error may quote the password.
+		// The parser's error is not returned, because it may quote the password.
 		if _, err := amqp.ParseURI(one); err != nil || !isURL(one) {
 			return fmt.Errorf("URL %d is not an AMQP URL: use amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
 				"and escape special characters, such as %%40 for @", i+1)
@@ -96,7 +96,7 @@ func (t Target) check() error {
 		if _, err := procstat.Of(pid); errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("there is no process %d on this machine", pid)
 		} else if err != nil {
-			return fmt.Errorf("process %d: %v", pid, err) // not wrapped: see buildOf
+			return fmt.Errorf("process %d: %v", pid, err) // not wrapped: an errno would look like a net.Error
 		}
 	}
 	return nil

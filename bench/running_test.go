@@ -22,7 +22,7 @@ func needProc(t *testing.T) {
 	}
 }
 
-// Nothing listens at these addresses, and nothing connects to them: they are only parsed.
+// The test only parses its URLs. Nothing listens at their addresses, and nothing connects to them.
 func TestRunningBrokersAreNamedWithURLsAndProcesses(t *testing.T) {
 	needProc(t)
 	own, parent := os.Getpid(), os.Getppid()

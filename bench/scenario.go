@@ -28,7 +28,7 @@ type Scenario struct {
 	QueueType, AckQuorum string
 	// Connections is the number of idle connections, and 0 in scenarios with messages. If it is set,
 	// nothing is published. The run measures the brokers without clients, and then with these
-	// connections and the Queues.
+	// connections and the scenario's queues.
 	Connections int
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
@@ -36,21 +36,21 @@ type Scenario struct {
 	Window int
 	// Prefetch is each consumer's prefetch, and must be at least AckEvery.
 	Prefetch int
-	// AckEvery is the number of deliveries that one basic.ack covers. Most users ack each delivery
-	// separately, which is 1.
+	// AckEvery is the number of deliveries that one basic.ack covers. The value 1 acks each delivery
+	// separately, as most users do.
 	AckEvery int
 	// Transient publishes without delivery mode 2.
 	Transient bool
 	// Rate is the total of all publishers, in messages per second; 0 means as fast as the window
 	// allows (a closed loop). With a rate, each message has a scheduled time. Its latency counts from
-	// then, even if the publisher was blocked. So a one-second stall shows in all messages of that
-	// second, not just in one (no coordinated omission).
+	// that time, even if the publisher was blocked. So a one-second stall shows in all messages of
+	// that second, not just in one (no coordinated omission).
 	Rate float64
 	// KillAfter is the time into the measurement at which the first queue's leader is killed; 0 means
 	// never. No client connects to that broker. The report shows how long the clients of the other
 	// brokers stalled.
 	KillAfter time.Duration
-	// WarmUp runs before measuring begins.
+	// WarmUp is how long the workload runs before measuring begins.
 	WarmUp time.Duration
 	// The measurement ends after Duration, or once Count messages have been confirmed since it began,
 	// whichever comes first. Zero disables a bound. At least one of the two must be set.

@@ -31,13 +31,14 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 			return s, err
 		}
 	}
-	// Measure this process only, because its children are the brokers. On an error the usage stays
+	// Measure this process without its children, which are the brokers. On an error the usage stays
 	// unknown.
 	s.load, _ = procstat.One(os.Getpid())
 	return s, nil
 }
 
-// endMeasuring ends the measurement, and stores in result how the counters have grown since before.
+// endMeasuring ends the measurement. It stores in result how much the counters have grown since the
+// snapshot "before".
 func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, result *report.Report) error {
 	s, err := r.snapshot(ctx, target)
 	r.phase.Store(draining)
@@ -69,8 +70,8 @@ func grown(before, after int64) int64 {
 // sampleEvery is the sampling interval of Report.Course.
 const sampleEvery = 100 * time.Millisecond
 
-// sample appends the current rates to result.Course every sampleEvery, until stop is called. Times
-// are relative to start.
+// sample appends the current rates to result.Course at intervals of sampleEvery, until the returned
+// function is called. Times are relative to the snapshot "start".
 func (r *run) sample(start snapshot, result *report.Report) (stop func()) {
 	done := make(chan struct{})
 	var sampling sync.WaitGroup

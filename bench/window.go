@@ -14,7 +14,7 @@ type window struct {
 	mu struct {
 		sync.Mutex
 		published, confirmed uint64 // Invariant: published-confirmed <= len(sentAt)
-		oldest               uint64 // every tag before it is confirmed
+		oldest               uint64 // all tags below this one are confirmed
 		waiting              bool
 	}
 	wake chan struct{} // capacity 1
@@ -22,13 +22,13 @@ type window struct {
 
 func newWindow(size int) *window {
 	// Allocate twice the size: with out-of-order confirms, the oldest tag may stay unconfirmed while
-	// newer tags come and go. full also checks that no slot is overwritten.
+	// newer tags come and go. In addition, window.full checks that no slot is overwritten.
 	w := &window{sentAt: make([]atomic.Int64, 2*size), wake: make(chan struct{}, 1)}
 	w.mu.oldest = 1
 	return w
 }
 
-// full reports whether the next message must wait, and if so arms wake.
+// full reports whether the next message must wait. If so, w.wake is signalled once there is room.
 func (w *window) full() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -47,8 +47,8 @@ func (w *window) add(at int64) uint64 {
 	return w.mu.published
 }
 
-// confirm settles tag, or with multiple all tags up to it. It passes the send time of every newly
-// settled message to the callback.
+// confirm settles the tag. If multiple is true, it also settles all earlier tags. It passes the
+// send time of every newly settled message to the callback.
 func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

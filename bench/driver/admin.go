@@ -37,8 +37,8 @@ func (r Route) published() Route {
 	return r
 }
 
-// Declare creates the queues. If t has an exchange, it declares it (fanout, durable) and binds
-// them.
+// Declare creates the queues. If t has an exchange, Declare also creates it as a durable fanout
+// exchange and binds the queues to it.
 func (a *amqpAdmin) Declare(t Topology) error {
 	arguments := amqp.Table{}
 	for name, value := range map[string]string{"x-queue-type": t.QueueType, "x-ack-quorum": t.AckQuorum} {

@@ -18,7 +18,7 @@ type channel struct {
 	ch     *amqp.Channel
 	failed chan error
 	once   sync.Once
-	closed chan struct{} // closed by close; later failures are ignored
+	closed chan struct{} // closed by the method close; later failures are ignored
 	watch  sync.WaitGroup
 }
 

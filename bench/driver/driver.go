@@ -7,13 +7,13 @@ package driver
 type Driver interface {
 	// OpenAdmin opens a connection for declaring and deleting.
 	OpenAdmin(url string) (Admin, error)
-	// OpenPublisher opens a connection with publisher confirms. confirmed is
-	// called on one goroutine of the driver, with tags that count the publishes
-	// from 1; multiple means all up to tag.
+	// OpenPublisher opens a connection with publisher confirms. The driver calls the callback
+	// "confirmed" from a single goroutine. Tags count the publishes from 1. If multiple is true, the
+	// confirm also covers all earlier tags.
 	OpenPublisher(url string, to Route, confirmed func(tag uint64, multiple, ack bool)) (Publisher, error)
-	// OpenConsumer opens a connection and consumes from the route's queue with
-	// manual acks and at most prefetch unacked. deliver is called on one
-	// goroutine of the driver; the body is valid until it returns.
+	// OpenConsumer opens a connection and consumes from the route's queue with manual acks and the
+	// given prefetch. The driver calls the callback "deliver" from a single goroutine. The body is
+	// valid until the callback returns.
 	OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error)
 }
 
@@ -53,12 +53,12 @@ type Publisher interface {
 	Close() error
 }
 
-// Consumer consumes on one channel. Ack may be called from deliver.
+// Consumer consumes on one channel. Ack may be called from the delivery callback.
 type Consumer interface {
 	// Ack settles the delivery with that tag. If multiple is set, it also settles all earlier ones.
 	Ack(tag uint64, multiple bool) error
 	Failed() <-chan error
-	// Close closes the connection and waits until deliver has returned for the last time.
+	// Close closes the connection and waits until the last call of the delivery callback has returned.
 	Close() error
 }
 

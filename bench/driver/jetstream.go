@@ -17,8 +17,8 @@ import (
 // publishes and pull consumers. It ignores queue types and ack quorums.
 //
 // A queue becomes a stream with work queue retention and one shared durable consumer, so an acked
-// message is removed. An exchange becomes a stream with one durable consumer per queue, which keeps
-// a message until all of them have acked it.
+// message is removed. An exchange becomes a stream with one durable consumer per queue. That stream
+// keeps a message until all its consumers have acked it.
 type JetStream struct {
 	// Replicas is the number of replicas of each stream and consumer: 1 or 3.
 	Replicas int
@@ -213,9 +213,9 @@ func (j JetStream) OpenPublisher(url string, to Route, confirmed func(tag uint64
 // notExpected is JetStream's error code for a publish whose expected stream does not match.
 const notExpected = 10060
 
-// awaitStream waits until publishes on this connection reach the stream. A server learns of a new
-// stream later than the server that created it. The probe message names the wrong expected stream,
-// so it is never stored.
+// awaitStream waits until publishes on this connection reach the stream. The wait is needed because
+// the other servers learn of a new stream later than the server that created it. awaitStream probes
+// with a message that deliberately expects a different stream, so the message is never stored.
 func (c *natsConn) awaitStream(stream string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
@@ -261,7 +261,7 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 }
 
 // republish resends an unacked message, as a NATS client must when a leader dies. The message may
-// then arrive twice or out of order. republish reports whether it was acked.
+// then arrive twice or out of order. republish reports whether the message was acked.
 func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
@@ -297,7 +297,7 @@ func (p *jetStreamPublisher) Close() error {
 type jetStreamConsumer struct {
 	*natsConn
 	consuming jetstream.ConsumeContext
-	// held lists the unacked messages, oldest first. tag is the newest message's tag.
+	// mu.held lists the unacked messages, oldest first. mu.tag is the newest message's tag.
 	mu struct {
 		sync.Mutex
 		held []jetstream.Msg

@@ -15,10 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Lean is a Driver that uses a fraction of AMQP091's CPU time and sends the same methods. It uses our
-// own codec and reuses its buffers. It batches publishes until the window is full, and batches acks
-// until the socket has no further delivery. On a small machine the load generator would otherwise
-// take the cores from the broker that it measures.
+// Lean is a Driver that sends the same AMQP methods as AMQP091, with a fraction of the CPU time. It
+// uses our own codec and reuses its buffers. It batches publishes until the window is full, and
+// batches acks until the socket has no further delivery. Saving CPU time matters on a small machine,
+// where the load generator competes for the cores with the broker that it measures.
 type Lean struct{}
 
 const (
@@ -30,8 +30,8 @@ const (
 	leanTimeout = 10 * time.Second
 )
 
-// leanConn is a connection with a channel. Its reading goroutine starts with
-// listen; until then the caller reads.
+// leanConn is a connection with a channel. The method listen starts its reading goroutine; until
+// then, the caller does the reading.
 type leanConn struct {
 	conn     net.Conn
 	reader   *amqp.Reader
@@ -40,8 +40,8 @@ type leanConn struct {
 	closing  atomic.Bool
 	reading  sync.WaitGroup
 
-	// mu guards out, because publishes, acks and the close come from several goroutines. It is held
-	// during writes, so that the bytes keep their order.
+	// mu guards the buffer "out", because publishes, acks and the close come from several goroutines.
+	// mu is held during writes, so that the bytes keep their order.
 	mu  sync.Mutex
 	out []byte
 }
@@ -87,7 +87,7 @@ func (c *leanConn) handshake(uri amqp091.URI) error {
 	}
 	c.frameMax = tune.FrameMax
 	c.reader.SetMaxFrame(tune.FrameMax)
-	// Heartbeats are off: a run is short, and notices a dead broker because nothing arrives.
+	// Heartbeats are off: a run is short, and the run detects a dead broker when nothing arrives.
 	c.method(0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: tune.FrameMax})
 	c.method(0, &amqp.ConnectionOpen{VirtualHost: uri.Vhost})
 	if _, err := call[*amqp.ConnectionOpenOk](c); err != nil {
@@ -98,13 +98,14 @@ func (c *leanConn) handshake(uri amqp091.URI) error {
 	return err
 }
 
-// method buffers a method.
-// REQUIRES: mu held, or no other goroutine knows the connection yet.
+// method appends an AMQP method to the output buffer.
+// REQUIRES: mu is held, or no other goroutine has access to the connection yet.
 func (c *leanConn) method(channel uint16, m amqp.Method) {
 	c.out = amqp.AppendMethod(c.out, channel, m)
 }
 
-// flush writes the buffer. REQUIRES: the same as for method.
+// flush writes the buffer.
+// REQUIRES: mu is held, or no other goroutine has access to the connection yet.
 func (c *leanConn) flush() error {
 	if len(c.out) == 0 {
 		return nil
@@ -114,7 +115,7 @@ func (c *leanConn) flush() error {
 	return err
 }
 
-// call flushes and expects the answer.
+// call flushes the buffer and reads the broker's reply, which must be an M.
 func call[M amqp.Method](c *leanConn) (M, error) {
 	if err := c.flush(); err != nil {
 		var none M
@@ -159,7 +160,7 @@ func unexpected(m amqp.Method) error {
 	}
 }
 
-// listen hands every frame to handle on a goroutine, until close.
+// listen starts a goroutine that passes every frame to the handler until the connection closes.
 func (c *leanConn) listen(handle func(amqp.Frame) error) {
 	c.reading.Go(func() {
 		err := c.readAll(handle)

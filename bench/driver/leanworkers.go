@@ -93,7 +93,7 @@ type leanConsumer struct {
 
 	next    Delivery // the delivery whose content is being read
 	missing uint64   // bytes of its body not yet read
-	body    []byte   // a body of several frames; reused
+	body    []byte   // reused buffer for a body that spans several frames
 }
 
 // OpenConsumer implements Driver.

@@ -27,7 +27,7 @@ type JetStreamConfig struct {
 	// Both are empty for a single server.
 	Cluster string
 	Routes  []string
-	// SyncAlways syncs each write before it is answered.
+	// SyncAlways makes the server sync each write before it replies.
 	SyncAlways bool
 	Logger     *slog.Logger
 }

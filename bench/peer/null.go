@@ -11,8 +11,8 @@ const nullFrameMax = 131072
 
 // Null serves AMQP 0-9-1 on the listener until ctx ends. It does the minimum work: it parses a
 // publish, hands it to one consumer with credit in each queue, and confirms it. It stores and
-// mirrors nothing, and drops messages for queues without consumers. So it measures the machine, the
-// network stack and the client; no broker is faster.
+// mirrors nothing, and drops messages for queues without consumers. So a run against it measures
+// only the machine, the network stack and the client; no broker is faster.
 //
 // It supports queues and fanout exchanges, which it never deletes, and one channel per connection.
 // It accepts any user. A connection that publishes to its own consumer may deadlock.
@@ -126,8 +126,8 @@ func (q *nullQueue) settle(c *nullConsumer, tag uint64, multiple bool) {
 	}
 }
 
-// hand delivers a message to the next consumer with credit, and waits if none has credit. Without
-// consumers the message is dropped.
+// hand delivers a message to the next consumer with credit, and waits if none has credit. If the
+// queue has no consumers, hand drops the message.
 func (q *nullQueue) hand(exchange, key, properties, body []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

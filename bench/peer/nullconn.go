@@ -10,10 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// nullBuffer bounds the bytes buffered for a slow client. One message may exceed it.
+// nullBuffer bounds the bytes buffered for a slow client. The buffer may exceed it by one message.
 const nullBuffer = 1 << 20
 
-// nullConn is a client's connection. All fields except out belong to the reading goroutine.
+// nullConn is a client's connection. All fields except "out" belong to the reading goroutine.
 type nullConn struct {
 	broker *nullBroker
 	conn   net.Conn
@@ -85,7 +85,7 @@ func (c *nullConn) write() {
 	}
 }
 
-// append waits for room in the output buffer, and calls encode to append to it.
+// append waits for room in the output buffer, and then calls encode to add bytes to the buffer.
 func (c *nullConn) append(encode func([]byte) []byte) {
 	c.out.Lock()
 	defer c.out.Unlock()

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lock the main goroutine to the main thread. Go never ends that thread, so no test may run on it.
+// Lock the main goroutine to the main thread, so that no test runs on it. A test needs its thread to
+// end, and Go never ends the main thread.
 func init() { runtime.LockOSThread() }
 
 func cpuOfThisProcess(t *testing.T) time.Duration {
@@ -38,7 +39,7 @@ func TestCPUTimeIncludesExitedThreads(t *testing.T) {
 	before := cpuOfThisProcess(t)
 	spent, thread := make(chan time.Duration), 0
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with its goroutine
+		runtime.LockOSThread() // never unlocked, so that the thread ends with its goroutine
 		thread = unix.Gettid()
 		start := cpuOfThisThread(t)
 		for cpuOfThisThread(t)-start < 3*clockTick {

@@ -63,7 +63,7 @@ func Of(pids ...int) (Usage, error) {
 	return total, nil
 }
 
-// processChildren lists every process by its parent.
+// processChildren returns the ids of all processes, grouped by the id of their parent.
 func processChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -129,8 +129,8 @@ func One(pid int) (Usage, error) {
 	return usage, nil
 }
 
-// writtenBytes returns write_bytes from /proc/pid/io (proc(5)): the bytes put into the page cache
-// for a disk. It returns -1 if the file can't be read.
+// writtenBytes returns write_bytes from /proc/pid/io (proc(5)): the bytes that the process has put
+// into the page cache to be written to a disk. It returns -1 if the file can't be read.
 func writtenBytes(pid int) int64 {
 	io, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {

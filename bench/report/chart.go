@@ -30,7 +30,7 @@ type tick struct {
 	Label string
 }
 
-// line is an SVG path. Broker chooses its colour.
+// line is an SVG path. The field Broker selects the line's colour.
 type line struct {
 	Broker int
 	Name   string
@@ -119,8 +119,8 @@ func percentileChart(title string, all []series) chart {
 	return c
 }
 
-// nines returns a percentile's x position: 90 is 1, 99 is 2, 99.9 is 3; 100 comes after
-// 99.99.
+// nines returns a percentile's x position: 1 for p90, 2 for p99, and 3 for p99.9. The maximum (p100)
+// is placed to the right of p99.99.
 func nines(percentile float64) float64 {
 	if percentile >= 100 {
 		return 4.6
@@ -158,8 +158,8 @@ func (c *chart) draw(all []series, x, y axis) {
 	}
 }
 
-// niceStep divides 0…high into a few round steps. It returns the step, and high rounded up to a
-// multiple of it.
+// niceStep divides the range from 0 to high into a few steps of a round size. It returns that size,
+// and the value of high rounded up to a multiple of the size.
 func niceStep(high float64) (step, rounded float64) {
 	if high <= 0 {
 		return 1, 1

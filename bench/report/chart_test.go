@@ -11,7 +11,7 @@ func TestNiceStepChoosesRoundAxisSteps(t *testing.T) {
 	} {
 		step, rounded := niceStep(c.high)
 		if math.Abs(step-c.step) > 1e-9 || math.Abs(rounded-c.rounded) > 1e-9 {
-			t.Errorf("up to %g: steps of %g to %g, want %g to %g", c.high, step, rounded, c.step, c.rounded)
+			t.Errorf("niceStep(%g) = %g, %g, want %g, %g", c.high, step, rounded, c.step, c.rounded)
 		}
 	}
 }
@@ -19,7 +19,7 @@ func TestNiceStepChoosesRoundAxisSteps(t *testing.T) {
 func TestPercentileAxisSpacesNinesEvenly(t *testing.T) {
 	for _, c := range []struct{ percentile, at float64 }{{0, 0}, {90, 1}, {99, 2}, {99.9, 3}} {
 		if got := nines(c.percentile); math.Abs(got-c.at) > 1e-9 {
-			t.Errorf("p%g at %g, want %g", c.percentile, got, c.at)
+			t.Errorf("p%g is at position %g, want %g", c.percentile, got, c.at)
 		}
 	}
 	if nines(100) <= nines(99.99) {

@@ -20,8 +20,8 @@ type Comparison struct {
 type Figure struct {
 	// Name is the label, including the unit. Key is the machine-readable name.
 	Name, Key string
-	// Of extracts the number. The result is negative if it is unknown or does not apply to the
-	// scenario.
+	// Of extracts the number from a report. It returns a negative value if the number is unknown or
+	// does not apply to the scenario.
 	Of func(Report) float64
 	// Format is the fmt format of the number.
 	Format string

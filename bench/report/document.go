@@ -38,15 +38,15 @@ type History struct {
 	Results map[string]map[string]map[string]Result `json:"results"`
 }
 
-// Result is the median of a figure. For all brokers but the first, it also has the ratio of the
-// first broker to this one.
+// Result is the median of a figure for one broker. For every broker except the first, it also holds
+// the first broker's figure divided by this broker's.
 type Result struct {
 	Value float64    `json:"value"`
 	Ratio float64    `json:"ratio,omitempty"`
 	Range [2]float64 `json:"range,omitzero"`
 }
 
-// History sums up the document.
+// History summarizes the document.
 func (d Document) History() History {
 	h := History{When: d.When, Commit: d.Commit, Machine: d.Machine, Versions: d.Versions, Results: map[string]map[string]map[string]Result{}}
 	for _, c := range d.Comparisons {
@@ -86,5 +86,5 @@ func digits(value float64) float64 {
 	return short
 }
 
-// Append writes the line.
+// Append writes h as one line of JSON.
 func (h History) Append(w io.Writer) error { return json.NewEncoder(w).Encode(h) }

@@ -12,7 +12,7 @@ import (
 // ErrWorse is wrapped in NoWorse's error when a bound is missed.
 var ErrWorse = errors.New("worse than before")
 
-// bound is how far the ratio of two builds' medians may be from 1.
+// bound limits how far the ratio of two builds' medians may differ from 1.
 type bound struct {
 	key string // a Figure.Key
 	// least and most are the smallest and largest ratio allowed. Only one of them is set.
@@ -26,8 +26,9 @@ type bound struct {
 // identical builds differ by 0.4 %, and single rounds by up to 3 %.
 const allocationNoise = 0.02
 
-// Idle brokers wake irregularly and use little CPU, so these figures are noisy. The medians of two
-// identical builds differed by 11 % in CPU time on a shared machine, and by 1 % in memory.
+// These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little
+// CPU, so their figures are noisy. The medians of two identical builds differed by 11 % in CPU time
+// on a shared machine, and by 1 % in memory.
 const (
 	idleCPUMost    = 1.2
 	idleMemoryMost = 1.05
@@ -46,7 +47,7 @@ var (
 		{key: "idle_mib", most: idleMemoryMost},
 		{key: "connected_mib", most: idleMemoryMost},
 	}
-	// restedBound also applies if memory was measured after the load.
+	// restedBound is added to the other bounds if memory was measured after the load.
 	restedBound = bound{key: "rested_mib", most: idleMemoryMost}
 )
 
@@ -83,7 +84,7 @@ func (b bound) String() string {
 	return fmt.Sprintf("at most %.2f", b.most)
 }
 
-// missedBy returns how far the ratio is past the bound, or 0 or less if it is within.
+// missedBy returns how far the ratio is past the bound, or 0 or less if the ratio meets the bound.
 func (b bound) missedBy(ratio float64) float64 {
 	if b.least > 0 {
 		return b.least - ratio
@@ -91,9 +92,10 @@ func (b bound) missedBy(ratio float64) float64 {
 	return ratio - b.most
 }
 
-// NoWorse compares the first broker's medians with an earlier build, the broker at index before. It
-// prints each ratio beside its bound. The error lists the missed bounds and by how much. A figure
-// that was not measured counts as missed, unless it is optional.
+// NoWorse compares the first broker's medians with the medians of an earlier build. The argument
+// "before" is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
+// lists each missed bound, and by how much it was missed. A figure that was not measured counts as
+// missed, unless it is optional.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

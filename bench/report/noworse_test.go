@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// build returns a one-second round for each message count. cpu and allocations are per message.
+// build returns one report of a one-second round for each message count. The arguments cpu and
+// allocations are per message.
 func build(name string, cpu time.Duration, allocations int64, messages ...int64) []Report {
 	var reports []Report
 	for _, n := range messages {
@@ -62,6 +63,6 @@ func TestNoWorseComparesOnlyWithTheGivenBuild(t *testing.T) {
 		t.Error(err)
 	}
 	if err := c.NoWorse(io.Discard, 1); !errors.Is(err, ErrWorse) {
-		t.Error(err)
+		t.Errorf("NoWorse returned %v, want ErrWorse", err)
 	}
 }
