@@ -35,7 +35,8 @@ func (s *Server) findVhost(name string) (topology.Vhost, bool) {
 	return list[i], true
 }
 
-// vhostViewer returns a function that builds a vhost's view. It sums the queues only once.
+// vhostViewer returns a function that builds a vhost's view. The counts of the queues are summed
+// only once, however often that function is called.
 func (s *Server) vhostViewer() func(*topology.Vhost) httpapi.Vhost {
 	sums := s.vhostSums()
 	recents, protected := s.rates.vhosts(), s.protectedVhosts()
@@ -60,7 +61,8 @@ func (s *Server) vhostViewer() func(*topology.Vhost) httpapi.Vhost {
 	}
 }
 
-// vhostSums sums the queue counts of each vhost. With many queues it uses the last sample.
+// vhostSums sums the counts of each vhost's queues. If there are many queues, it returns the sums
+// from the last sample instead.
 func (s *Server) vhostSums() map[string]*queueSample {
 	sums := make(map[string]*queueSample)
 	if len(s.config.Source.QueueNames()) >= manyQueues {
@@ -108,7 +110,7 @@ type vhostRequest struct {
 	Tracing     any     `json:"tracing"`
 }
 
-// problem returns why the request is invalid or unsupported, or "".
+// problem returns the reason why the request is invalid or unsupported, or "" if there is none.
 func (v *vhostRequest) problem() string {
 	switch v.Tracing {
 	case nil, false, "false":
@@ -158,7 +160,8 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 	})
 }
 
-// protection names the parameter that protects a vhost from deletion. It has no component.
+// protection is the name of the parameter that protects a vhost from deletion. The parameter's
+// Component is empty.
 const protection = "protected_from_deletion"
 
 func (s *Server) protectedVhosts() map[string]bool {

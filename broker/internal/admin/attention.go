@@ -23,9 +23,9 @@ const (
 var attentionNames = [...]string{"old_messages", "no_consumers", "growing", "near_limit", "unavailable"}
 
 const (
-	// oldAge is the message age above which a queue gets oldMessages.
+	// oldAge is the message age above which a queue is flagged with oldMessages.
 	oldAge = time.Hour
-	// nearLimitFraction is the fraction of its limit at which a queue gets nearLimit.
+	// nearLimitFraction is the fraction of its limit at which a queue is flagged with nearLimit.
 	nearLimitFraction = 0.9
 	// trendWindow is the period over which a queue's minimum length is taken.
 	trendWindow = time.Minute
@@ -42,7 +42,8 @@ func (a attention) names() []string {
 	return names
 }
 
-// order returns a sort key that puts the most urgent queues first, and among those the longest.
+// order returns a sort key that puts the most urgent queues first. Among equally urgent queues, the
+// longest comes first.
 func (s *queueSample) order() float64 {
 	const most = 1 << 44
 	return -float64(s.needs)*most - float64(min(s.ready+s.unacked, most-1))
@@ -82,9 +83,9 @@ func limitOf(q *httpapi.Queue, name string) float64 {
 // trend detects a growing queue: its minimum length per minute has risen twice in a row. A queue
 // that fluctuates or is emptied now and then does not count as growing.
 type trend struct {
-	window int64     // the current minute
+	window int64     // the number of the current minute
 	lows   [4]uint64 // minimum lengths, current minute first
-	known  int       // number of valid lows
+	known  int       // number of valid elements in lows
 }
 
 func (t *trend) add(now time.Time, length uint64) (rises bool) {

@@ -38,7 +38,7 @@ func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 		"busy <nil>", "empty <nil>",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("queues sorted by attention = %q, want %q", got, want)
 	}
 	if p := get[object](t, s, "/api/queues?page=1&attention=true&page_size=2"); p["filtered_count"] != 6.0 || p["total_count"] != 8.0 {
 		t.Errorf("the filtered page is %v, want 6 of 8 queues", p)

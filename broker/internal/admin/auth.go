@@ -67,8 +67,8 @@ func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string
 	writeError(w, http.StatusUnauthorized, "not_authorized", "Login failed")
 }
 
-// askForLogin triggers the browser's password dialogue, except for the web page, which has its own
-// form.
+// askForLogin triggers the browser's password dialogue, unless the request comes from the broker's
+// web page, which has its own login form.
 func askForLogin(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get(pageHeader) == "" {
 		w.Header().Set("WWW-Authenticate", realm)

@@ -93,7 +93,7 @@ func TestRestoreCanBeRefusedDuringUpload(t *testing.T) {
 		return answer.StatusCode, string(text)
 	}
 	if code, text := post("vhost=v&append=true"); code != 200 || !strings.Contains(text, `"queues":3`) || f.restored != fmt.Sprint(2*len(manyBytes), "v", "", true, "guest") {
-		t.Errorf("restore: %d %s, the source got %s; want 200, 3 queues, and all bytes and options passed on", code, text, f.restored)
+		t.Errorf("restore: %d %s, and the source got %s; want 200, 3 queues, and that the source gets all bytes and options", code, text, f.restored)
 	}
 	for range 20 {
 		if code, text := post("vhost=full"); code != 409 || !strings.Contains(text, "it has messages") {

@@ -36,8 +36,8 @@ func TestCrossOriginChangesAreRefused(t *testing.T) {
 	}
 }
 
-// An attacker can point a DNS name to loopback. The attacker's page then has the same origin as the
-// API, and guest's password is well known.
+// An attacker can point a DNS name to a loopback address. The attacker's page then has the same
+// origin as the API, and can log in with the well-known password of the user "guest".
 func TestGuestRequiresLoopbackHostHeader(t *testing.T) {
 	s := newServer(newFake())
 	for host, code := range map[string]int{
@@ -48,11 +48,11 @@ func TestGuestRequiresLoopbackHostHeader(t *testing.T) {
 		r := request("GET", "/api/whoami")
 		r.Host = host
 		if w := serve(s, r); w.Code != code {
-			t.Errorf("guest at %q: %d, want %d", host, w.Code, code)
+			t.Errorf("status for guest with Host %q = %d, want %d", host, w.Code, code)
 		}
 		r.SetBasicAuth("admin", "secret")
 		if w := serve(s, r); w.Code != 200 {
-			t.Errorf("admin at %q: %d, want 200", host, w.Code)
+			t.Errorf("status for admin with Host %q = %d, want 200", host, w.Code)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestRemoteClientsBehindLocalProxyAreNotLocal(t *testing.T) {
 		token := serve(s, r).Code
 		r.SetBasicAuth("admin", "secret")
 		if got, want := [3]int{guest, token, serve(s, r).Code}, [3]int{code, code, 200}; got != want {
-			t.Errorf("%q: guest, the token and admin get %v, want %v", headers, got, want)
+			t.Errorf("headers %q: statuses for guest, the local token and admin = %v, want %v", headers, got, want)
 		}
 	}
 }

@@ -23,8 +23,8 @@ const changeTime = 5 * time.Second
 // maxRequest limits a request's body, in bytes. maxPublication is the limit for a publish.
 const maxRequest, maxPublication = 64 << 10, 1 << 20
 
-// decode parses the request's body as a JSON object. The body may be empty, or a file saved by an
-// editor. On failure decode writes the error response and returns false.
+// decode parses the request's body as a JSON object. The body may be empty, and may be encoded as
+// an editor saves it (see savedtext). On failure decode writes the error response and returns false.
 func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	return decodeUpTo(w, r, maxRequest, into)
 }
@@ -86,7 +86,7 @@ func jsonName(t reflect.Type) string {
 }
 
 // change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
-// 204 if f changed or deleted one. The argument did is the log message for a success.
+// 204 if f changed or deleted one. The argument "did" is the message that is logged on success.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()

@@ -62,7 +62,7 @@ func TestTransfer(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", c.what, w.Code, got, c.code, c.answer)
 		}
 		if asked := len(f.transferred) > 0; asked != (c.code != 400) {
-			t.Errorf("%s: the source got the transfers %q, want one only for a valid request", c.what, f.transferred)
+			t.Errorf("%s: the source received the transfers %q, want one for a valid request and none otherwise", c.what, f.transferred)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestChangesOfTheCluster(t *testing.T) {
 		f.changeError = c.err
 		w := serve(newServer(f), withBody(request(http.MethodPost, "/api/cluster/"+c.what), c.body))
 		if got := body(w); w.Code != c.code || !strings.Contains(got, c.answer) || strings.Join(f.changed, ", ") != c.asked {
-			t.Errorf("%s %s: %d %s, asked for %q; want %d %s, %q", c.what, c.body, w.Code, got, f.changed, c.code, c.answer, c.asked)
+			t.Errorf("%s %s: response %d %s, changes requested from the source %q; want %d %s and %q", c.what, c.body, w.Code, got, f.changed, c.code, c.answer, c.asked)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestClusterShowsRebalancingProgress(t *testing.T) {
 	first.Copies, first.CopiesAhead, first.Leads, third.Copies, third.MayStop = 2, 3, 1, 1, true
 	v := get[httpapi.Cluster](t, newServer(f), "/api/cluster")
 	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Copies != 2 || b1.CopiesAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Copies != 1 || !b3.MayStop || !b3.Leaves {
-		t.Errorf("brokers: %+v, want the fake's shares, with b3 leaving and free to stop", v.Brokers)
+		t.Errorf("brokers: %+v, want the fake's counts of copies and leaderships, with b3 leaving and allowed to stop", v.Brokers)
 	}
 	if m := v.Groups[1].Rebalance; v.RebalancesLeft != 4 || v.Groups[0].Rebalance != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {
 		t.Errorf("%d moves left, groups: %+v; want 4, and only group 1 leaving b3", v.RebalancesLeft, v.Groups)

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// MaxDefinitions bounds a file with definitions, in bytes.
+// MaxDefinitions is the maximum size of a definitions file, in bytes.
 const MaxDefinitions = 64 << 20
 
 // definedIn restricts an import to one vhost if its field "only" is set. The imported objects may
@@ -31,7 +31,8 @@ func ReadDefinitions(text []byte) (*definitions.File, error) {
 	return readDefinitions(text, definedIn{})
 }
 
-// readDefinitions parses definitions. For a single vhost it skips the cluster-wide sections.
+// readDefinitions parses definitions. If the import is restricted to one vhost, it skips the
+// cluster-wide sections.
 func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
 	if err := savedtext.Check(text); err != nil {
 		return nil, err
@@ -57,8 +58,8 @@ func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
 	return &r.File, r.err
 }
 
-// notDefinitions returns an error that locates a JSON syntax error, or says that text is not an
-// object.
+// notDefinitions returns an error that gives the line and column of a JSON syntax error. If the
+// syntax is valid, the error says that the definitions must be a JSON object.
 func notDefinitions(text []byte, err error) error {
 	var malformed *json.SyntaxError
 	if !errors.As(err, &malformed) {

@@ -1,21 +1,22 @@
-// Package admin is the broker's HTTP side: health checks, Prometheus metrics
-// and the management API with the paths and JSON field names that RabbitMQ's
-// management plugin uses, so that its tools work here unchanged.
+// Package admin is the broker's HTTP side: health checks, Prometheus metrics and the management
+// API. The API has the same paths and JSON field names as RabbitMQ's management plugin, so tools
+// written for RabbitMQ work here unchanged.
 //
-// All data comes from a [Source], which the broker implements. The package stores only the samples
-// that rates are computed from, and the totals of other brokers. Queues, clients and brokers
-// arrive as the structs of package httpapi. Users, vhosts and policies arrive as the topology stores
-// them. A "view" is such an object, completed for a response.
+// All data comes from a [Source], which the broker implements. The package stores only two things:
+// the samples from which it computes rates, and the totals of other brokers. The Source returns
+// queues, clients and brokers as the structs of package httpapi. It returns users, vhosts and
+// policies as the topology stores them. A "view" is such an object with the derived fields that a
+// response needs.
 //
 // The main files are:
 //
-//	server.go   listens, stops, dispatches: health and metrics beside the API
+//	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
 //	router.go   the table of API paths: one line for each resource and method
 //	auth.go     HTTP basic authentication in front of everything but health and metrics
 //	session.go  signed cookies, which browsers send instead of a password
 //	remote.go   the client's address, also behind a proxy
 //	api_*.go    one file for each family of resources
-//	api_move_messages.go  the page's "move messages", and retrying dead letters
+//	api_move_messages.go  the web page's "move messages" action, and retrying dead letters
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
 //	amqp_client.go  requests that run over AMQP, as the requesting user
 //	view_*.go   add rates and derived fields to objects

@@ -12,7 +12,7 @@ import (
 // order holds the parameters ?sort=FIELD and ?sort_reverse=true. FIELD is a JSON name or a dotted
 // path, such as message_stats.publish_details.rate.
 type order struct {
-	path    []string // nil for the list's own order
+	path    []string // nil if the list keeps its original order
 	reverse bool
 }
 
@@ -50,8 +50,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 	return v
 }
 
-// sorted does a stable sort of items by a field of their views, and builds every item's view to do
-// so. It gives up and returns false when shouldAbort returns true.
+// sorted sorts items by a field of their views. The sort is stable, and builds the view of every
+// item. If shouldAbort returns true, sorted gives up and returns false.
 func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {
@@ -122,7 +122,8 @@ func (c columns) add(path []string) {
 	}
 }
 
-// appendOf appends the selected fields of a JSON value to dst. In a list it filters each item.
+// appendOf appends the selected fields of a JSON value to dst. If the value is a list, the
+// selection applies to each item.
 func (c columns) appendOf(dst []byte, v gjson.Result) []byte {
 	ends := "{}"
 	switch {

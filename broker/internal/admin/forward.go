@@ -15,7 +15,7 @@ import (
 // A broker knows only its own clients. To answer for the whole cluster, it queries the other
 // brokers.
 
-// askOthers asks all other brokers for one path.
+// askOthers sends a GET request for path to all other brokers.
 func (s *Server) askOthers(w http.ResponseWriter, r *http.Request, path string) []reply {
 	return s.ask(w, r, inquiry{path: path, to: s.config.Source.Others()})
 }
@@ -63,7 +63,8 @@ func writeRaw(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body)
 }
 
-// clientNames is the query flag that extends the name filter to client-provided connection names.
+// clientNames is a query flag. If it is set, the name filter also matches the names that clients
+// gave to their connections.
 const clientNames = "client_names"
 
 // givenNames lists the JSON paths of client-provided names in views.
@@ -141,8 +142,8 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	return true
 }
 
-// watchLeader calls lost when the broker becomes unreachable. No reply will come then, and another
-// broker will soon be the leader.
+// watchLeader calls the function "lost" when the given broker becomes unreachable. That broker
+// will then send no reply, and another broker will soon be the leader.
 func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
 	ticker := time.NewTicker(leaderCheckInterval)
 	defer ticker.Stop()

@@ -48,9 +48,10 @@ func (r *historyRow) sample() queueSample {
 	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
 }
 
-// sampleHistory is the history of a sampled object. series is nil until the object's numbers change.
+// sampleHistory is the history of a sampled object. The field "series" is nil until the object's
+// numbers change for the first time.
 type sampleHistory struct {
-	since  int64 // the tick of its first sample
+	since  int64 // the tick of the object's first sample
 	series *history.Series
 }
 
@@ -72,7 +73,8 @@ func (p *sampleHistory) add(tick int64, r *rate[queueSample]) {
 	p.series.Add(historySpan, tick, now[:])
 }
 
-// trim drops the history of the least recently changed queues if the total size exceeds the limit.
+// trim drops the history of the least recently changed queues if the histories of all queues
+// together exceed "most" bytes.
 func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
 	var kept []*sampleHistory
@@ -104,7 +106,7 @@ func (r *rates) clearHistory() {
 	r.mu.whole.sampleHistory = sampleHistory{since: r.mu.tick}
 }
 
-// window selects the samples that are younger than age, at intervals of incr. The zero value
+// window selects the samples that are younger than "age", at intervals of "incr". The zero value
 // selects nothing.
 type window struct{ age, incr time.Duration }
 
@@ -147,7 +149,7 @@ type point struct {
 	queueSample
 }
 
-// recent holds the rate of a queue or of the broker, and the requested part of its history.
+// A recent value holds the rate of a queue or of the broker, and the requested part of its history.
 type recent struct {
 	rate[queueSample]
 	lengths, counted []point
@@ -177,8 +179,8 @@ func (r *recent) messages() httpapi.Details {
 	return r.length(func(q *queueSample) uint64 { return q.ready + q.unacked })
 }
 
-// capacity estimates how well consumers keep up. It checks the last two samples and the current
-// state, and returns the fraction that had no ready messages.
+// capacity estimates how well consumers keep up. It checks the queue at three times: at the last
+// two samples, and now. It returns the fraction of these checks that found no ready messages.
 func (r *recent) capacity(now *httpapi.Queue) float64 {
 	if now.Consumers == 0 {
 		return 0
@@ -192,7 +194,7 @@ func (r *recent) capacity(now *httpapi.Queue) float64 {
 	return free / 3
 }
 
-// stats returns the current counters, given in now, with their rates and history.
+// stats returns the current counters (the argument "now") with their rates and history.
 func (r *recent) stats(now *figures.Counters) *httpapi.MessageStats {
 	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) figures.Counters { return q.Counters }), r.counted)
 	for _, c := range messageCounters {
@@ -220,7 +222,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest requested tick.
 	add := func(row *historyRow) {
-		if sample := row.sample(); !sample.stale { // A chart would show a stall and then a spike.
+		if sample := row.sample(); !sample.stale { // With stale samples, a chart would show a stall and then a spike.
 			points = append(points, point{time.Unix(0, next*int64(r.interval)), sample})
 		}
 		next += step
@@ -246,7 +248,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 }
 
 // detailed combines a rate with its samples and their averages. It ignores decreases of a counter,
-// because the queue may have been declared again.
+// because a counter restarts when its queue is deleted and declared again.
 func detailed(rate httpapi.Rate, points []point, isCounter bool, get func(*queueSample) uint64) httpapi.Details {
 	d := httpapi.Details{Rate: rate}
 	if len(points) == 0 {

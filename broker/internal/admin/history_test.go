@@ -52,7 +52,7 @@ func TestHistoryIsIncludedOnRequest(t *testing.T) {
 	details := get[object](t, s, "/api/queues/%2f/q2?lengths_age=3600&lengths_incr=1200")["messages_ready_details"].(object)
 	ready := f.queueList[0].Ready
 	if got, want := samplesOf(details, now), fmt.Sprintf("%d@0 %d@1200 %d@2400 ", ready, ready, ready-120); got != want || details["avg"] != float64(ready)-40 || details["avg_rate"] != 0.05 {
-		t.Errorf("the samples are %s, want %s with matching avg and avg_rate, in %v", got, want, details)
+		t.Errorf("the samples are %s, want %s with matching avg and avg_rate; the details are %v", got, want, details)
 	}
 	if idle["name"] == "q2" || samplesOf(idle["messages_details"], now) == "" {
 		t.Errorf("the first queue is %v, want an idle queue with samples", idle)
@@ -184,6 +184,6 @@ func TestStaleSamplesAllocateNoSeriesForIdleQueue(t *testing.T) {
 	}
 	samples := get[httpapi.Queue](t, s, "/api/queues/%2f/q2?lengths_age=60&lengths_incr=5").MessagesDetails.Samples
 	if series := s.rates.mu.queues[httpapi.QueueName{Vhost: "/", Name: "q2"}].series; series != nil || len(samples) != 4 {
-		t.Errorf("%d samples from the series %v, want 4 without a series", len(samples), series)
+		t.Errorf("got %d samples and the series %v, want 4 samples and no series", len(samples), series)
 	}
 }

@@ -17,7 +17,8 @@ import (
 
 const (
 	// othersTime is the timeout for other brokers' replies. The response omits a broker that times
-	// out. Reads then skip that broker for silentTime, because waiting occupies a concurrency slot.
+	// out. Read requests then skip that broker for the duration silentTime, because a request that
+	// waits occupies one of the limiter's slots.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
 	// missingHeader lists the brokers whose data is missing from a response.
@@ -35,7 +36,7 @@ type question struct {
 type askedKey struct{}
 
 // ownOnly reports whether a request concerns only this broker. This is true if another broker sent
-// it, or with ?own=true.
+// the request, or if it has the parameter ?own=true.
 func ownOnly(r *http.Request) bool {
 	return r.Context().Value(askedKey{}) != nil || isSet(r, "own")
 }
@@ -72,10 +73,10 @@ func (s *Server) Answer(text []byte) (found []byte) {
 type inquiry struct {
 	method string // GET if empty
 	path   string
-	// If named is set, each target broker's name is appended to the path.
+	// If "named" is set, each target broker's name is appended to the path.
 	named bool
 	to    []string
-	// If all is set, even brokers that timed out recently are asked.
+	// If "all" is set, even brokers that timed out recently are asked.
 	all  bool
 	body json.RawMessage
 	time time.Duration // timeout; 0 means othersTime

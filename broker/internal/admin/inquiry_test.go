@@ -62,7 +62,7 @@ func TestResponsesNameUnresponsiveBroker(t *testing.T) {
 		t.Errorf("GET of a connection that may be on the silent broker: status %d, want 503 naming b2", w.Code)
 	}
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusServiceUnavailable || !strings.Contains(body(w), "b2") || len(fakes[2].closed) != 1 {
-		t.Errorf("closing connections while b2 does not answer: status %d, closed on b3 %v; want 503 naming b2, and one connection closed on b3", w.Code, fakes[2].closed)
+		t.Errorf("closing connections while b2 does not answer: status %d, and b3 closed %v; want 503 naming b2, and one connection closed on b3", w.Code, fakes[2].closed)
 	}
 	fakes[0].others["b2"] = answering
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusNoContent {
@@ -77,12 +77,12 @@ func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 		s.others.silent = map[string]time.Time{name: time.Now()}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(peer))); w.Code != http.StatusNoContent || len(fakes[1].closed)+len(fakes[2].closed) != 1 {
-		t.Errorf("DELETE = %d %s, closed on b2 %v, on b3 %v; want 204 and exactly one connection closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
+		t.Errorf("DELETE = %d %s, b2 closed %v, b3 closed %v; want 204 and exactly one connection closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
 	}
 }
 
-// A user without the monitoring right sees the queues' consumer counts, which are already
-// cluster-wide.
+// For a user without the tag "monitoring", the overview sums the consumer counts of the queues.
+// These counts already cover the whole cluster, so other brokers' counts must not be added.
 func TestConsumersAreCountedOnce(t *testing.T) {
 	s, fakes := brokersOf()
 	for _, f := range fakes {

@@ -37,8 +37,8 @@ const (
 )
 
 // limiters holds a separate concurrency limit for each kind of request. Publishes block during an
-// alarm, and most requests block without a majority. Separate limits let users still drain a queue
-// or monitor the broker.
+// alarm, and most requests block while no majority of brokers is up. Because the limits are
+// separate, users can still drain a queue or monitor the broker at such times.
 type limiters struct {
 	reads                            *limiter // for requests that never block
 	publishes, gets, imports, probes *limiter
@@ -52,8 +52,8 @@ func newLimiters() limiters {
 	}
 }
 
-// limiter limits the resources that the responses of one kind use. Each response is built
-// completely in memory, so a slow reader costs only the response's bytes.
+// limiter limits the resources used by the responses to one kind of request. Each response is built
+// completely in memory before it is sent, so a slow client holds only that memory, and no slot.
 type limiter struct {
 	slots    chan struct{}
 	mu       sync.Mutex
@@ -73,7 +73,7 @@ type answer struct {
 	body   bytes.Buffer
 	waited time.Duration // time spent waiting for other brokers
 
-	// out controls the client's connection. limiter.mu guards size and aborted.
+	// The field "out" controls the client's connection. limiter.mu guards "size" and "aborted".
 	out     *http.ResponseController
 	size    int
 	aborted bool
@@ -200,7 +200,7 @@ func (s *limiter) add(a *answer) {
 		oldest := s.unread[0]
 		s.forget(0)
 		oldest.aborted = true
-		_ = oldest.out.SetWriteDeadline(time.Now()) // This fails the pending write.
+		_ = oldest.out.SetWriteDeadline(time.Now()) // This makes the pending write fail.
 	}
 	s.unread = append(s.unread, a)
 	s.bytes += a.size
@@ -211,7 +211,7 @@ func (s *limiter) forget(i int) {
 	s.unread = slices.Delete(s.unread, i, i+1)
 }
 
-// remove stops tracking a response, unless add has already aborted it.
+// remove stops tracking a response. It does nothing if limiter.add has already aborted the response.
 func (s *limiter) remove(a *answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,6 +231,6 @@ func (s *limiter) extend(a *answer, latest time.Time) bool {
 	if deadline.After(latest) {
 		deadline = latest
 	}
-	_ = a.out.SetWriteDeadline(deadline) // Only the ResponseWriters of tests don't support deadlines.
+	_ = a.out.SetWriteDeadline(deadline) // This fails only in tests, whose ResponseWriters have no deadlines.
 	return true
 }

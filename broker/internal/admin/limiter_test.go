@@ -82,7 +82,7 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	for n, _ := unread(); n == 0; n, _ = unread() { // This can be slow on a loaded machine.
 		<-time.After(time.Millisecond)
 	}
-	for range DefaultMaxSockets - 10 { // These connections send nothing, and evict some of the others.
+	for range DefaultMaxSockets - 10 { // These connections send nothing. The server evicts some earlier ones to make room.
 		open("")
 	}
 	if code, text := fetch(t, address, "/healthz"); code != 200 || text != "ok\n" {
@@ -95,7 +95,7 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
 	if limiter, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || limiter == 0 {
-		t.Errorf("%d sockets are open, and %d responses of %d bytes are unread; want at least one unread response, within DefaultMaxSockets and maxUnread", sockets, limiter, bytes)
+		t.Errorf("%d sockets are open, and %d responses with %d bytes in total are unread; want at most DefaultMaxSockets sockets, at least one response, and at most maxUnread bytes", sockets, limiter, bytes)
 	}
 }
 

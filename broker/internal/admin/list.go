@@ -30,15 +30,17 @@ type page struct {
 	TotalCount    int `json:"total_count"`
 }
 
-// writeList responds with the views of items. ?sort orders them by a field, and ?columns selects
-// fields. ?page=N (with page_size, name, use_regex) selects one page of the items whose name
-// matches, in RabbitMQ's envelope. writeList overwrites items.
+// writeList responds with the views of items. The parameter ?sort orders them by a field, and
+// ?columns selects fields. With ?page=N (and optionally page_size, name and use_regex), the
+// response is one page of the items whose name matches, in RabbitMQ's envelope. writeList modifies
+// the slice "items".
 func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V) {
 	writeUnsorted(w, r, items, nil, name, view)
 }
 
-// writeUnsorted is like writeList, but sorts the items with compare, unless compare is nil. For a
-// page without ?sort it sorts only that page. REQUIRES: no two items compare equal.
+// writeUnsorted is like writeList, but sorts the items with compare, unless compare is nil. If the
+// request has ?page but no ?sort, it sorts only the items of that page.
+// REQUIRES: no two items compare equal.
 func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, compare func(a, b T) int, name func(*T) string, view func(*T) V) {
 	order, ok := orderOf(w, r)
 	if !ok {
@@ -107,7 +109,7 @@ func abortCheck(r *http.Request) (shouldAbort func(i int) bool) {
 // wantedPage is the page that a request asks for.
 type wantedPage struct {
 	number, size int
-	name         func(string) bool // filters the items
+	name         func(string) bool // reports whether an item's name matches the filter
 }
 
 // pageOf parses the request's paging parameters. On failure it writes the error response.
@@ -160,7 +162,7 @@ func views[T, V any](items []T, view func(*T) V) []V {
 	return out
 }
 
-// filter keeps the items that are wanted, in place.
+// filter keeps the items for which the function "wanted" returns true. It works in place.
 func filter[T any](items []T, wanted func(*T) bool) []T {
 	kept := items[:0]
 	for i := range items {

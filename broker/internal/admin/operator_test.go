@@ -26,18 +26,18 @@ func TestTokenWorksOnlyFromLocalMachine(t *testing.T) {
 		r.Header.Set("Authorization", "Bearer "+c.token)
 		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.local), Port: 15672}))
 		if w := serve(s, r); w.Code != c.code {
-			t.Errorf("%s: %d, want %d", c.what, w.Code, c.code)
+			t.Errorf("%s: status = %d, want %d", c.what, w.Code, c.code)
 		}
 	}
 	s.config.Token = "" // This disables the token.
 	r := request("GET", "/api/users")
 	r.Header.Set("Authorization", "Bearer ")
 	if w := serve(s, r); w.Code != 401 {
-		t.Errorf("without a token: %d, want 401", w.Code)
+		t.Errorf("with the token disabled: status = %d, want 401", w.Code)
 	}
 }
 
-// Requests to other brokers also run as the operator.
+// When a broker queries other brokers for the operator, those queries have the operator's rights.
 func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 	s, _ := brokersOf()
 	s.config.Token = "secret"

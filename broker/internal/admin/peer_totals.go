@@ -9,14 +9,15 @@ import (
 )
 
 // peerTotals remembers the other brokers' totals, so that the cluster's totals don't fall when a
-// broker stops or restarts. Records are keyed by exchange, or by wholeBroker. A broker gets a
-// record once it has counted something.
+// broker stops or restarts. The key of a record is an exchange's name, or wholeBroker. A record for
+// a broker is created when that broker first reports a total above zero.
 type peerTotals struct {
 	mu      sync.Mutex
 	records map[httpapi.QueueName][]peerTotal
 }
 
-// wholeBroker is the key of the overview's totals. No exchange has this key: vhosts have names.
+// wholeBroker is the key of the overview's totals. No exchange has this key, because the name of a
+// vhost is never empty.
 var wholeBroker = httpapi.QueueName{}
 
 // peerTotal holds numbers in the order of httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
@@ -27,8 +28,8 @@ type peerTotal struct {
 	former   []uint64  // totals of the broker's earlier runs
 }
 
-// take records the totals of a broker's reply, and zeroes them in the reply. The argument asked is
-// the time at which the request was sent.
+// take records the totals of a broker's reply, and zeroes them in the reply. The argument "asked"
+// is the time at which the request was sent.
 func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +73,7 @@ func (p *peerTotals) addTo(of httpapi.QueueName, totals []*uint64) {
 	}
 }
 
-// keepOnly drops the records of deleted exchanges.
+// keepOnly drops the records of deleted exchanges, which are those missing from the given list.
 func (p *peerTotals) keepOnly(exchanges []httpapi.Exchange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and
-// returns false if there are few queues, or if samples don't have the sort field.
+// returns false if there are few queues, or if the samples don't contain the field to sort by.
 func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) bool {
 	if !r.URL.Query().Has("page") {
 		return false
@@ -31,7 +31,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		return true
 	}
 	key := queueOrder(by.path)
-	if key == nil && attended { // This filter needs samples, so fall back to an order that they support.
+	if key == nil && attended { // The attention filter needs samples, so fall back to an order that samples support.
 		key = queueOrder([]string{"attention"})
 	}
 	if key == nil {

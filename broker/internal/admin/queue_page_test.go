@@ -59,6 +59,6 @@ func TestQueuePagesMatchUnpagedList(t *testing.T) {
 		t.Errorf("a cancelled request got status %d, want 503", w.Code)
 	}
 	if p := get[object](t, s, "/api/queues/other?page=2&page_size=10&columns=name"); p["total_count"].(float64) != (manyQueues+234)/2 || len(p["items"].([]any)[0].(object)) != 1 {
-		t.Errorf("a vhost's page is %.300v, want half of all queues as its total, and one column", p)
+		t.Errorf("a vhost's page is %.300v, want a total_count of half of all queues, and items with one column", p)
 	}
 }

@@ -69,7 +69,8 @@ func trafficRates(r *rate[traffic]) (in, out httpapi.Rate) {
 	return r.of(func(t *traffic) uint64 { return t.in }), r.of(func(t *traffic) uint64 { return t.out })
 }
 
-// sampled is a rate with the round of its last sample. An old round means that the object is gone.
+// sampled is a rate with the number of the sampling round that last updated it. If that round is
+// not the latest one, the object is gone.
 type sampled[T any] struct {
 	rate[T]
 	round         uint64
@@ -87,7 +88,7 @@ const askedRounds = 60
 type rates struct {
 	source   Source
 	interval time.Duration
-	begun    bool         // a first sample was taken; owned by the sampling goroutine
+	begun    bool         // whether the first sample was taken; owned by the sampling goroutine
 	asked    atomic.Int32 // remaining rounds of sampling exchanges and channels
 	peers    peerTotals
 
@@ -216,13 +217,13 @@ type knownRates uint8
 
 const (
 	allRates        knownRates = iota
-	replicatedRates            // lengths and publishes, but not deliveries and acks
+	replicatedRates            // the rates of lengths and publishes, but not of deliveries and acks
 	noRates
 )
 
-// knownRatesOf compares a queue's last two samples. A new queue's rates are 0 until it has two
-// samples. Pass joined=true for this broker's first sample if other brokers may have served the
-// queue earlier.
+// knownRatesOf returns which rates can be computed from a queue's last two samples. A new queue's
+// rates are 0 until it has two samples. Set "joined" if this is the first sample that this broker
+// takes, and other brokers may have served the queue earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
 	case joined, r.before.stale, r.after.stale:

@@ -35,7 +35,7 @@ func TestUnknownQueueRatesAreOmitted(t *testing.T) {
 			stats := gjson.Get(body(serve(s, request("GET", path))), "message_stats")
 			publish, ack := stats.Get("publish_details.rate").Raw, stats.Get("ack_details.rate").Raw
 			if !stats.Exists() || publish != step.publishRate || ack != step.ackRate {
-				t.Errorf("%s, %s: rates %q and %q, want %q and %q", step.name, path, publish, ack, step.publishRate, step.ackRate)
+				t.Errorf("%s, %s: publish rate %q and ack rate %q, want %q and %q", step.name, path, publish, ack, step.publishRate, step.ackRate)
 			}
 		}
 		if rate := get[httpapi.Queue](t, s, "/api/queues/%2f/q2").MessageStats.Ack.Rate; rate.Known() != (step.ackRate != "") {
@@ -71,7 +71,7 @@ func TestTheOverviewHasNoRatesWhileABrokerIsSilent(t *testing.T) {
 	s, fakes := brokersOf()
 	fakes[0].others["b2"] = nil
 	if rate := get[httpapi.Overview](t, s, "/api/overview").MessageStats.Ack.Rate; rate.Known() {
-		t.Errorf("the rate is %v, want none", rate)
+		t.Errorf("the ack rate is %v, want an unknown rate", rate)
 	}
 }
 

@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// Any client can send proxy headers, so these headers only take rights away, and never replace the
-// client's address. Otherwise an attacker could claim a new address for each guessed password.
+// Any client can send proxy headers. The broker therefore uses them only to take rights away, and
+// never takes the client's address from them. If it did, an attacker could claim a new address for
+// each guessed password.
 
 // remoteAddr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
 //
-// It also replaces loopback by 0.0.0.0 if a proxy header or the Host header names another host. The
-// owner of a host name can point it to this machine (DNS rebinding), and a browser then treats the
-// owner's page as the broker's.
+// It also replaces a loopback address by 0.0.0.0 if a proxy header or the Host header names another
+// host. The reason is DNS rebinding: an attacker can point a host name to this machine, and a
+// browser then treats the attacker's page and the broker's page as the same origin.
 func remoteAddr(r *http.Request) net.Addr {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || forwardedFromElsewhere(r)) {

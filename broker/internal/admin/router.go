@@ -21,9 +21,9 @@ type route struct {
 	methods map[string]handler
 }
 
-// routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, they wait for
-// a concurrency slot. Requests from other brokers bypass the slots; otherwise two brokers could
-// wait for each other.
+// routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, the GET
+// handlers wait for a concurrency slot. Requests from other brokers bypass the slots, because two
+// brokers whose slots are all taken could otherwise wait for each other.
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
@@ -40,8 +40,8 @@ func (s *Server) routes(withLimits bool) []route {
 	return append(routes, route{"aliveness-test/*", managing, map[string]handler{http.MethodGet: s.limiters.probes.limitAPI(s.alive)}})
 }
 
-// messageRoutes returns the routes for individual messages, which the queue's leader serves. As in
-// routes, requests from other brokers bypass the concurrency slots.
+// messageRoutes returns the routes for individual messages. The queue's leader serves these routes.
+// As in Server.routes, requests from other brokers bypass the concurrency slots.
 func (s *Server) messageRoutes(withLimits bool) []route {
 	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
 		if withLimits {
@@ -155,7 +155,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// only wraps h so that it requires a further right, beyond the route's right.
+// The method "only" wraps h so that h requires a further right, in addition to the route's right.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {
@@ -198,7 +198,7 @@ func (t *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // find returns the route of a request's path and its variable segments, or nil if no route matches.
 func (t *router) find(r *http.Request) (*route, []string) {
 	path := strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix)
-	// "/api/connections/" is the list, as in RabbitMQ.
+	// A trailing slash is ignored: "/api/connections/" returns the list, as in RabbitMQ.
 	segments := strings.Split(strings.TrimSuffix(path, "/"), "/")
 	for i, pattern := range t.segments {
 		if args, ok := match(pattern, segments); ok {
@@ -237,8 +237,8 @@ func (t *router) options(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 }
 
-// match compares a path with a pattern and returns the variable segments. They must not be empty;
-// the default exchange is written "amq.default".
+// match compares a path with a pattern and returns the variable segments. These segments must not
+// be empty, so the default exchange is written "amq.default".
 func match(pattern, segments []string) (args []string, ok bool) {
 	if len(pattern) != len(segments) {
 		return nil, false

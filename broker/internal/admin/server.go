@@ -31,10 +31,11 @@ type Config struct {
 	// SampleInterval is the time between two samples of the counters that
 	// rates are computed from. 0 means DefaultSampleInterval.
 	SampleInterval time.Duration
-	// Token gives clients on this machine administrator rights without a user. "" disables it.
+	// Token gives administrator rights to clients on this machine that present it. They need no user
+	// account. "" disables the token.
 	Token string
-	// Prove lets the command line verify the broker's identity before sending the Token. It may be
-	// nil.
+	// Prove is the handler through which the command-line tool verifies the broker's identity before
+	// the tool sends the Token. Prove may be nil.
 	Prove http.HandlerFunc
 	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
@@ -75,7 +76,7 @@ type Server struct {
 func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets}}
-	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Cached: Node is slow, and lists need the name often.
+	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(s.routes(false))
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
@@ -156,8 +157,8 @@ func (s *Server) serve(server *http.Server, l net.Listener) {
 	})
 }
 
-// Close stops accepting, waits for requests in flight until ctx ends, and then aborts them. It is
-// idempotent and waits for the Server's goroutines.
+// Close stops accepting connections, waits for requests in flight until ctx ends, and then aborts
+// them. It also waits for the Server's goroutines. Close is idempotent.
 func (s *Server) Close(ctx context.Context) error {
 	var err error
 	for _, server := range append(s.open, s.http) {

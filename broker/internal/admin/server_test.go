@@ -136,10 +136,10 @@ func TestQueueSeriesAreBounded(t *testing.T) {
 			t.Errorf("%d queues: %d have series, want %d", c.queues, got, c.shown)
 		}
 		if !strings.Contains(text, fmt.Sprintf("\nmirrormq_queues_without_series %d\n", c.omitted)) {
-			t.Errorf("%d queues: want mirrormq_queues_without_series %d", c.queues, c.omitted)
+			t.Errorf("%d queues: the metrics lack the line mirrormq_queues_without_series %d", c.queues, c.omitted)
 		}
 		if !strings.Contains(text, `{queue="q0001",`) {
-			t.Error("q0001 has no series, want the first queues by name")
+			t.Error("q0001 has no series, want series for the queues whose names sort first")
 		}
 	}
 }
@@ -219,6 +219,6 @@ func TestAStaleQueueHasNoCountersInTheMetrics(t *testing.T) {
 	f.queueList[0].Stale = true
 	text := body(serve(newServer(f), request("GET", "/metrics")))
 	if strings.Contains(text, `_total{queue="q2"`) || !strings.Contains(text, `_ready{queue="q2"`) {
-		t.Errorf("want only gauges for q2 in\n%s", text)
+		t.Errorf("want gauges but no counters for the stale queue q2; the metrics are\n%s", text)
 	}
 }

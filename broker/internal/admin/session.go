@@ -32,8 +32,8 @@ const (
 )
 
 // cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
-// to all of its ports. HTTPS has its own name, because browsers don't let HTTP overwrite a Secure
-// cookie.
+// to all of its ports. The cookie for HTTPS has a different name, because browsers don't let an HTTP
+// response overwrite a Secure cookie.
 func cookieName(key string, secure bool) string {
 	sum := sha256.Sum256([]byte(key))
 	name := "mirrormq-" + hex.EncodeToString(sum[:4])
@@ -145,8 +145,9 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	s.whoami(w, r, nil)
 }
 
-// signOut ends all of the user's sessions, because copies of a cookie are indistinguishable. It
-// deletes the browser's cookie even if the cluster has no majority to end the sessions.
+// signOut ends all of the user's sessions, because copies of a cookie are indistinguishable. Ending
+// the sessions needs a majority of the brokers. signOut deletes the browser's cookie even if there
+// is no majority.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -175,7 +176,7 @@ type ownPermission struct {
 	Read      string `json:"read"`
 }
 
-// ownPermissions lists the viewer's permissions, so that the page offers only allowed actions.
+// ownPermissions lists the viewer's permissions, so that the web page offers only allowed actions.
 func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	own := []ownPermission{}
 	for _, p := range s.config.Source.Permissions() {

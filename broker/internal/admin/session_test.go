@@ -18,7 +18,7 @@ func signIn(s *Server, kind, text string) *httptest.ResponseRecorder {
 	return serve(s, r)
 }
 
-// with returns a request that has the cookie and no password.
+// The helper "with" returns a request that has the cookie and no password.
 func with(cookie *http.Cookie, method, path string) *http.Request {
 	r := httptest.NewRequest(method, path, nil)
 	r.RemoteAddr, r.Host = "192.0.2.9:40000", "broker.example:15672"

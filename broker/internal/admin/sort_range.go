@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// sortRange sorts items partially: only items[first:last] is the same as after a full sort. It is a
-// quicksort that skips partitions outside that range, so a short range takes O(n). After too many
-// bad pivots it falls back to a full sort.
+// sortRange sorts items partially: only items[first:last] is sure to be the same as after a full
+// sort. sortRange is a quicksort that skips partitions outside that range, so a short range takes
+// O(n). After too many bad pivots it falls back to a full sort.
 func sortRange[T any](items []T, first, last int, compare func(a, b T) int) {
 	for tries := 2 * bits.Len(uint(len(items))); tries > 0 && len(items) > 2*(last-first)+8; tries-- {
 		switch at := partition(items, compare); {

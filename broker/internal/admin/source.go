@@ -15,17 +15,17 @@ import (
 
 // Authenticator decides who may use the HTTP side.
 type Authenticator interface {
-	// Authenticate returns nil if the password is correct and the user may connect from remote (guest
-	// only from loopback). It is called once per request, from many goroutines, and may block until
-	// ctx ends.
+	// Authenticate returns nil if the password is correct and the user may connect from the address
+	// "remote". The user "guest" may connect only from loopback. Authenticate is called once per
+	// request, from many goroutines, and may block until ctx ends.
 	//
 	// The error's text is for the log, never for the client; a base.Logged error is already logged.
 	// The error wraps base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
-	// Admit returns nil if the user may connect from remote.
+	// Admit returns nil if the user may connect from the address "remote".
 	Admit(user string, remote net.Addr) error
-	// SessionKey returns the key that all brokers sign sessions with. If create is set, a missing key
-	// is generated. Otherwise a missing key is returned as "".
+	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, it
+	// generates one if "create" is set, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64
@@ -36,32 +36,33 @@ type Authenticator interface {
 }
 
 // Source provides the data and the operations of the HTTP API. Its methods are called concurrently.
-// They must not wait for the disk, and only briefly for other brokers. Returned slices belong to
-// the caller and need not be sorted, but the tables and lists in their items must not be modified.
-// The errors named below are in package httpapi.
+// They must not wait for the disk, and may wait only briefly for other brokers. Returned slices
+// belong to the caller and need not be sorted, but the caller must not modify the tables and lists
+// inside their items. The errors named below are in package httpapi.
 type Source interface {
 	metrics.Source
 
 	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
 	// as a failed disk write, so that a supervisor restarts the broker.
 	Healthy() error
-	// Ready returns nil while the broker can serve clients, else an error that says what it waits
-	// for.
+	// Ready returns nil while the broker can serve clients. Otherwise it returns an error that says
+	// what the broker is waiting for.
 	Ready() error
 
 	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
 	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
 	// means that the transfer did not finish in time.
 	Transfer(ctx context.Context, group uint32, to string) error
-	// Replace readmits a broker that has lost its data as a new member, and returns once it has
-	// joined all groups. Errors are as for Transfer.
+	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
+	// returns once it has joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
 	// The next five methods return once the change is committed. Errors are as for Transfer.
 	//   - Drain gives a broker's copies and leadership to other brokers, as far as they can take them.
-	//   - Undrain gives the broker its share again.
+	//   - Undrain gives the broker its share of copies and leadership again.
 	//   - Remove drains the broker and then removes it from the cluster permanently.
 	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
-	//   - Place chooses the brokers of a queue group, leader first. Given none, the cluster chooses.
+	//   - Place sets the brokers of a queue group, leader first. If the list is empty, the cluster
+	//     chooses the brokers.
 	Drain(ctx context.Context, broker string) error
 	Undrain(ctx context.Context, broker string) error
 	Remove(ctx context.Context, broker string) error
@@ -82,7 +83,7 @@ type Source interface {
 	Others
 	Messages
 	Queues() []httpapi.Queue // in any order
-	// Describe returns the named queues in the same order, omitting deleted ones.
+	// Describe returns the named queues in the order of the names. It omits deleted queues.
 	Describe([]httpapi.QueueName) []httpapi.Queue
 	// Queue returns one queue and its consumers.
 	Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, error)
@@ -103,9 +104,9 @@ type Source interface {
 }
 
 // Access is the part of a Source that manages users, permissions, vhosts and policies. A change
-// returns once every reachable broker has applied it. Without a majority it blocks until ctx ends,
-// and may still take effect later. Errors wrap ErrInvalid or ErrRefused; deleting a missing object
-// returns ErrNotFound.
+// returns once every reachable broker has applied it. If no majority of brokers is up, the call
+// blocks until ctx ends, and the change may still take effect later. Errors wrap ErrInvalid or
+// ErrRefused; deleting a missing object returns ErrNotFound.
 type Access interface {
 	Users() []topology.User
 	// User returns one user. It is called for each request.
@@ -186,8 +187,8 @@ type Backups interface {
 //
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
-	// Browse returns up to count messages with up to payload bytes of each body, without delivering
-	// them. The user is "" for the local operator.
+	// Browse returns up to "count" messages without delivering them. It returns at most "payload"
+	// bytes of each body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)
@@ -197,6 +198,6 @@ type Messages interface {
 type Others interface {
 	// Others returns the names of the brokers that can be queried.
 	Others() []string
-	// Ask sends a question to another broker and returns the result of its Server.Answer.
+	// Ask sends a question to another broker and returns the result of Server.Answer on that broker.
 	Ask(ctx context.Context, broker string, question []byte) ([]byte, error)
 }

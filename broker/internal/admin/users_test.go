@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// exchange is a request and its expected response. answer is a substring of the body, or "" for an
-// empty body.
+// exchange is an HTTP request and its expected response (not an AMQP exchange). The field "answer"
+// is a substring of the response's body, or "" for an empty body.
 type exchange struct {
 	method, path, body string
 	code               int
@@ -49,7 +49,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 			`"hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],"limits":{}}`},
 		{"PUT", "users/bob", `{"password":"secret","tags":["management","policymaker"]}`, 201, ""},
 		{"GET", "users/bob", "", 200, `"tags":["management","policymaker"]`},
-		// The body looks like a file saved by an editor.
+		// The body has a byte-order mark and ends with CRLF, like a file saved by some editors.
 		{"PUT", "users/bob", "\ufeff" + `{"password":"secret","tags":["management","policymaker"]}` + "\r\n", 204, ""},
 		// A request without a password removes the password.
 		{"PUT", "users/bob", `{"tags":"management"}`, 204, ""},
@@ -63,7 +63,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		{"GET", "users/eve", "", 200, `"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha256","tags":["a","b","monitoring"]`},
 		{"PUT", "users/eve", `{"password_hash":"!!!","tags":"a"}`, 400, "not_base64"},
 		{"PUT", "users/eve", `{"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha256","tags":"a"}`, 204, ""},
-		// RabbitMQ stores such a hash, but no login works with it.
+		// The hashing algorithm is unsupported. RabbitMQ stores such a hash, but no login works with it.
 		{"PUT", "users/eve", `{"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha1","tags":"a"}`, 400, "hashing_algorithm"},
 		{"PUT", "users/fay", `nonsense`, 400, `"not_json"`},
 		{"PUT", "users/fay", `[1]`, 400, `"not_json"`},

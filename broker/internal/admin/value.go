@@ -22,8 +22,8 @@ func jsonTable(table map[string]any) map[string]any {
 	return out
 }
 
-// jsonValue turns an AMQP field value into JSON as RabbitMQ's management does:
-// bytes as strings, times as seconds. Numbers that JSON lacks become strings.
+// jsonValue turns an AMQP field value into JSON as RabbitMQ's management plugin does: bytes become
+// strings, and times become seconds. NaN and infinities, which JSON lacks, become strings.
 func jsonValue(v any, depth int) any {
 	if depth > maxValueDepth {
 		return "…"
@@ -42,7 +42,7 @@ func jsonValue(v any, depth int) any {
 	case time.Time:
 		return v.Unix()
 	}
-	// Tables and arrays are named types of the package that decoded them.
+	// Tables and arrays have named types from the package that decoded them, so use reflection.
 	switch r := reflect.ValueOf(v); r.Kind() {
 	case reflect.Map:
 		out := make(map[string]any, r.Len())

@@ -27,7 +27,7 @@ func newBindingView(b *httpapi.Binding) httpapi.Binding {
 
 // propertiesKey identifies a binding among those with the same source and destination. It consists
 // of the escaped routing key ("~" if empty) and a hash of the arguments, if any. RabbitMQ hashes an
-// Erlang term instead, but clients only send the key back.
+// Erlang term instead. The difference is harmless, because clients only send the key back.
 func propertiesKey(key string, arguments map[string]any) string {
 	name := strings.ReplaceAll(url.PathEscape(key), "~", "%7E")
 	if len(arguments) == 0 {
@@ -36,7 +36,7 @@ func propertiesKey(key string, arguments map[string]any) string {
 		}
 		return name
 	}
-	body, _ := json.Marshal(arguments) // Sorted keys; jsonTable's values always marshal.
+	body, _ := json.Marshal(arguments) // Marshal sorts the keys, and can't fail on values from jsonTable.
 	sum := crc32.ChecksumIEEE(body)
 	hash := []byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)}
 	return name + "~" + base64.RawURLEncoding.EncodeToString(hash)
@@ -44,7 +44,7 @@ func propertiesKey(key string, arguments map[string]any) string {
 
 // bindingNamed returns the binding whose properties key is name, or nil. Some clients escape the
 // key again for the path and others don't, so both forms match. A "+" is first matched literally,
-// and then as a space, which is how RabbitMQ encodes it.
+// and then as a space, because RabbitMQ encodes a space as "+".
 func bindingNamed(list []httpapi.Binding, name string) *httpapi.Binding {
 	escaped, hash, _ := strings.Cut(name, "~")
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {

@@ -25,7 +25,7 @@ func newPeerView(b *httpapi.Broker) httpapi.Peer {
 	return v
 }
 
-// nodeView adds the process, the log and the groups to this broker's node.
+// nodeView returns this broker's node, with details of its process, log and groups added.
 func (s *Server) nodeView(n *httpapi.Node) httpapi.Node {
 	v, log := *n, s.config.Source.Log()
 	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.config.Version

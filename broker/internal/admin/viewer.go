@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// right is an access level that a resource requires and a user's tags grant.
+// right is an access level. Each resource requires a right, and a user's tags grant rights.
 type right int
 
 const (
@@ -57,7 +57,7 @@ func (s *Server) withOperator(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
 
-// viewerOf returns the request's viewer. REQUIRES: r has passed through authenticated.
+// viewerOf returns the request's viewer. REQUIRES: r has passed through Server.authenticated.
 func viewerOf(r *http.Request) *viewer { return r.Context().Value(viewerKey{}).(*viewer) }
 
 func (v *viewer) has(need right) bool {

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// asked is a request and the expected reason for refusing it, or "" if it is allowed.
+// The type "asked" holds a request and the expected reason for refusing it, or "" if it is allowed.
 type asked struct{ method, path, refusal string }
 
 const (
@@ -20,8 +20,8 @@ const (
 	notObject  = "User not authorised to access object"
 )
 
-// withPeople returns a fake with a user for each tag. Users with the management tag have
-// permissions in "/"; the others have none.
+// withPeople returns a fake with an additional user for each tag. Of these users, only "mgmt" and
+// "none" have permissions, both in the vhost "/".
 func withPeople() *fakeSource {
 	f := newFake()
 	for name, tag := range map[string]string{
@@ -88,7 +88,7 @@ func TestUserTagsControlAccessToRoutes(t *testing.T) {
 			w := serve(s, r)
 			got, want := body(w), `{"error":"not_authorised","reason":"`+a.refusal+`"}`
 			if refused := w.Code == 401; refused != (a.refusal != "") || refused && got != want || !refused && w.Code != 200 {
-				t.Errorf("user %s: %s %s = %d %s, want the refusal %q (200 if empty)", user, a.method, a.path, w.Code, got, a.refusal)
+				t.Errorf("user %s: %s %s = %d %s, want 401 with the reason %q, or 200 if that reason is empty", user, a.method, a.path, w.Code, got, a.refusal)
 			}
 		}
 	}

@@ -19,8 +19,9 @@ import (
 // but a disk can fill sooner at 100 MB/s.
 const alarmInterval = 250 * time.Millisecond
 
-// Checks slow down to idleInterval while memory and disk change by less than idleChange between
-// checks and each has idleHeadroom left. A broker can't use up idleHeadroom in one second.
+// The interval between checks grows to idleInterval while two conditions hold: memory use and free
+// disk space change by less than idleChange between checks, and both are more than idleHeadroom
+// away from their limits. A broker can't use up idleHeadroom in one second.
 const (
 	idleInterval = time.Second
 	idleChange   = 1 << 20
@@ -67,14 +68,15 @@ type Resources struct {
 // result is one collection per second.
 const collectEvery = 4
 
-// garbageCheck distinguishes garbage from live memory. Blocked publishers allocate nothing, so the
-// runtime might not collect for two minutes, and an alarm raised by a burst would last that long.
+// garbageCheck distinguishes garbage from live memory by forcing a collection. Blocked publishers
+// allocate nothing, so the runtime might not collect on its own for two minutes. An alarm raised by
+// a short burst would then last that long.
 type garbageCheck struct {
 	over int // consecutive checks above the limit
 }
 
-// used returns the result of measure. Above the limit it collects garbage and measures again,
-// unless it collected a moment ago.
+// The method "used" returns the result of measure. If the result is above the limit, it collects
+// garbage and measures again, unless it collected a moment ago.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()
 	if limit <= 0 || used <= limit {
@@ -89,7 +91,8 @@ func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) i
 	return measure()
 }
 
-// Watch checks memory and disk until ctx ends. It calls changed with each new Reason.
+// Watch checks memory and disk until ctx ends. Whenever Reason changes, Watch passes the new value
+// to the callback "changed".
 func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()
@@ -153,7 +156,7 @@ func (m *Monitor) Resources() Resources {
 	}
 }
 
-// Reason is the text of connection.blocked, as RabbitMQ words it, or "".
+// Reason returns RabbitMQ's text for connection.blocked, or "" if there is no alarm.
 func (m *Monitor) Reason() string {
 	switch memory, disk := m.memory.Load(), m.disk.Load(); {
 	case memory && disk:

@@ -13,8 +13,8 @@ import (
 // Metadata gives access to the topology and the broker's queues. All methods are safe from any
 // goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
-	// Authenticate checks a user's password, and that the user guest connects from
-	// loopback. The error's text is for the log, not for the client. The error wraps
+	// Authenticate checks a user's password. For the user "guest" it also checks that the client
+	// connects from loopback. The error's text is for the log, not for the client. The error wraps
 	// base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// View runs f with the topology under a read lock. f must neither block nor keep
@@ -24,13 +24,13 @@ type Metadata interface {
 	// Version changes with every change of the topology: a route that was
 	// computed under the same version is still right.
 	Version() uint64
-	// Relocations changes with every step of a queue's relocation. It changes before Version
-	// does.
+	// Relocations returns a number that changes with every step of a queue's relocation. That number
+	// changes before Version does.
 	Relocations() uint64
 	// FormatLevel returns the level of the formats that may be written: see topology.FormatLevel.
 	FormatLevel() uint64
-	// Change proposes ops (topology.Append…) and returns their results when
-	// they are applied on this broker.
+	// Change proposes ops, which the topology.Append… functions build. It returns their results once
+	// this broker has applied the ops.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
 	// retried later.
@@ -39,8 +39,8 @@ type Metadata interface {
 	// room for the object.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeclareQueue creates the queue in a group and registers it. The backend chooses
-	// ID, Group, Broker and Boot. If a queue of that name exists it returns that
-	// queue with created false, and the caller compares the two.
+	// ID, Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
+	// created=false, and the caller compares it with the requested queue.
 	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
 	// DeleteQueue deletes q and returns how many messages it held. The error is an
 	// *amqp.Error 406 when ifUnused or ifEmpty forbids the deletion.
@@ -63,7 +63,7 @@ type Group interface {
 	// Submit hands over ops. The messages in Submission.Settlements stop counting toward the prefetch
 	// at once, before the ops are committed.
 	Submit(*gateway.Submission)
-	// Attach adds a consumer. done is called before its first delivery.
+	// Attach adds a consumer. The callback "done" runs before the consumer's first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
 	// Detach removes a consumer. No delivery arrives after done is called.
 	Detach(id queue.ConsumerID, done func())
@@ -73,21 +73,21 @@ type Group interface {
 	// queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
-	// consumer, written lists those messages, and Credit settles them.
+	// consumer, the argument "written" lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
 	// Limit sets a channel's shared prefetch (basic.qos with global=true).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for basic.get. GetReply.Written, if set, has to be called
 	// when the message is written to the socket.
 	Get(q entry.QueueID, channel queue.ChannelID, noAck bool, done func(gateway.GetReply))
-	// DeadLetter hands over messages that the channel rejected. They need no op: done
-	// is called when they are dead-lettered, or when the broker stops.
+	// DeadLetter hands over messages that the channel rejected. The caller submits no op for them.
+	// The callback "done" runs when they are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
-	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. done is called
-	// when that is applied.
+	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
+	// "done" runs when the requeue is applied.
 	CloseChannel(channel queue.ChannelID, done func())
-	// OwnershipOf reports whether the channel still owns a delivery that arrived in an earlier epoch
-	// of the pause detector. See stale.go.
+	// OwnershipOf reports whether the channel still owns a delivery that arrived before this process
+	// was paused. "arrived" and "now" are epochs of the pause detector; see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 
@@ -95,7 +95,7 @@ type Group interface {
 type Bodies interface {
 	// Content returns a message's content, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Expect announces the contents that Content will be asked for next.
+	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)
 	// Release frees the memory kept for the next call. It is called before an idle period.
 	Release()

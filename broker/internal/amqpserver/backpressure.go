@@ -35,7 +35,7 @@ type sharedWindow struct {
 	}
 }
 
-// waiter is a submission that waits for room in a sharedWindow, whose mutex guards it.
+// waiter is a submission that waits for room in a sharedWindow. The window's mutex guards it.
 type waiter struct {
 	out    *outbox
 	listed bool
@@ -46,7 +46,7 @@ func (s *sharedWindow) hasRoom() bool {
 }
 
 // enlist adds a waiter to the list, or returns false if it is already listed. If it returns true,
-// the caller must check for room again: room that was freed earlier causes no wakeup.
+// the caller must check for room again, because room that was freed before the call wakes nobody.
 func (s *sharedWindow) enlist(w *waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,8 +135,9 @@ func (g *groupWindow) release(size int) {
 	g.shared.bytes.Add(-int64(size))
 }
 
-// tryReserve reserves size bytes for a submission to a group, if they fit or the connection must
-// not wait. It reports whether it did. It also adds the caller's tally to the shared counters.
+// tryReserve reserves size bytes for a submission to a group, if they fit or if mustNotWait is
+// true. It reports whether it reserved them. In either case it adds the caller's tally to the
+// shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -149,8 +150,8 @@ func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	return true
 }
 
-// reserveFor reserves size bytes for a submission to a group. It blocks until they fit or the
-// connection must not wait.
+// reserveFor reserves size bytes for a submission to a group. It blocks until they fit or until
+// mustNotWait is true.
 func (o *outbox) reserveFor(to *groupWindow, size int) {
 	o.reserve(&o.mu.submissions, size)
 	w := &waiter{out: o}
@@ -165,9 +166,9 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 	to.shared.leave(w)
 }
 
-// awaitRoom blocks until a shared window has room, or the connection must not wait or is ending. It
-// then calls take, which claims the room before the next waiter is woken. A timeout of 0 means
-// none. On timeout awaitRoom returns false, and w keeps its place in line.
+// awaitRoom blocks until a shared window has room, mustNotWait is true, or the connection is
+// ending. It then calls "take", which claims the room before the next waiter is woken. A timeout of
+// 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
 func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
 	o.mu.Lock()
 	until := time.Now().Add(timeout)
@@ -189,8 +190,8 @@ func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duratio
 	return true
 }
 
-// reserve reserves size bytes in one of the connection's windows. It blocks until they fit or the
-// connection must not wait.
+// reserve reserves size bytes in one of the connection's windows. It blocks until they fit or
+// until mustNotWait is true.
 func (o *outbox) reserve(w *gateway.Window, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -213,9 +214,10 @@ func (o *outbox) mustNotWait() bool {
 	return o.mu.dead || o.mu.closing || o.mu.client == clientLeft
 }
 
-// awaitReadable waits while reading is paused: an alarm blocks the client, or the client doesn't
-// read its confirms and returns. left is true if the client has disconnected meanwhile. The caller
-// must then call o.released, and then call awaitReadable again.
+// awaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
+// while the client doesn't read its confirms and returned messages. The result "left" is true if
+// the client has disconnected meanwhile. The caller must then call o.released, and then call
+// awaitReadable again.
 func (o *outbox) awaitReadable() (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -232,8 +234,8 @@ type clientState uint8
 
 const (
 	clientThere    clientState = iota
-	clientLeft                 // it has closed its socket
-	clientReleased             // it has left, and its resources are released
+	clientLeft                 // the client has closed its socket
+	clientReleased             // the client has left, and its resources are released
 )
 
 // clientHasLeft tells the reader to release the client's resources.
@@ -254,8 +256,8 @@ func (o *outbox) hasLeft() bool {
 	return o.mu.client != clientThere
 }
 
-// released records that the reader has handled clientHasLeft. mayWait says whether the reader may
-// block again.
+// The method "released" records that the reader has released the client's resources, as requested
+// by clientHasLeft. mayWait says whether the reader may block again.
 func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -263,7 +265,7 @@ func (o *outbox) released(mayWait bool) {
 	o.mu.closing = o.mu.closing || !mayWait
 }
 
-// unread returns how many bytes of confirms, returns and answers wait for the client.
+// unread returns the bytes of confirms, returns and replies that the client has not yet received.
 func (o *outbox) unread() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
