@@ -9,7 +9,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// All brokers block publishers, because any publish would be replicated to the full disk.
+// A full disk on one broker blocks publishers on all brokers, because any publish would be
+// replicated to that disk.
 func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -29,10 +30,10 @@ func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 		select {
 		case b := <-told:
 			if b.Active != active || b.Reason != reason {
-				t.Fatalf("the blocked notification is %+v, want %v %q", b, active, reason)
+				t.Fatalf("the blocked notification is %+v, want active=%v and reason %q", b, active, reason)
 			}
 		case <-time.After(bt.Timeout):
-			t.Fatalf("no blocked notification, want %v %q", active, reason)
+			t.Fatalf("no blocked notification arrived, want one with active=%v and reason %q", active, reason)
 		}
 	}
 	told := publisher("b2")

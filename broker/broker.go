@@ -60,7 +60,7 @@ type Broker struct {
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
 	groups   base.Table[entry.GroupID, *queuegroup.Group] // the local queue groups
 
-	// The parts, in the order in which start creates them.
+	// The broker's components, in the order in which the start method creates them.
 	certificates certificateSources
 	listeners    *listeners.Set
 	log          *log.Log
@@ -117,8 +117,8 @@ func (b *Broker) HTTPAddr() net.Addr { return b.listeners.Addr(listeners.HTTP) }
 // HTTPSAddr is the address of the HTTP listener with TLS, nil for none.
 func (b *Broker) HTTPSAddr() net.Addr { return b.listeners.Addr(listeners.HTTPS) }
 
-// Condition returns a one-line status: whether the broker serves clients and publishers, and if
-// not, why.
+// Condition returns a one-line status. It says whether the broker serves clients and publishers,
+// and gives the reason if the broker does not.
 func (b *Broker) Condition() string {
 	if err := b.life.Readiness(); err != nil {
 		return "clients have to wait: " + err.Error()

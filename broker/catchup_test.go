@@ -12,8 +12,9 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// catchupTest is a cluster in which one mirror misses more than the log retains. A queue holds
-// messages from before, during and after the gap.
+// catchupTest is a cluster in which one mirror misses more entries than the log retains. The queue
+// "waiting" holds messages from before, during and after the mirror's absence. The queue "passing"
+// takes the traffic that makes the log drop old entries.
 type catchupTest struct {
 	*testCluster
 	leader, away, third string
@@ -37,8 +38,8 @@ func newCatchupTest(t *testing.T, shortLog bool) *catchupTest {
 	return c
 }
 
-// channel opens a connection with a channel to a broker, with both queues
-// declared.
+// channel connects to a broker, opens a channel and declares both queues. It also returns a
+// function that closes the connection.
 func (c *catchupTest) channel(name string) (*amqp091.Channel, func()) {
 	c.T.Helper()
 	connection, err := amqp091.Dial("amqp://guest:guest@" + c.Address(name) + "/")
@@ -81,7 +82,8 @@ func (c *catchupTest) publishBodies(queue string, bodies ...[]byte) {
 	}
 }
 
-// miss cuts the running mirror off from raft until it has missed more than the log retains.
+// miss drops the raft messages to the running mirror until the mirror has missed more entries than
+// the log retains. It returns the last index that the mirror had before the gap.
 func (c *catchupTest) miss() (missed uint64) {
 	c.T.Helper()
 	c.dropRaftFrom(c.leader, c.away)
@@ -106,8 +108,8 @@ func (c *catchupTest) wait(n, size int) {
 	c.publishBodies("waiting", c.waiting[first:]...)
 }
 
-// pass publishes and consumes messages until the log no longer has the entries that the mirror
-// missed.
+// pass publishes and purges messages until the logs of the other two brokers no longer have the
+// entries that the mirror missed.
 func (c *catchupTest) pass(missed uint64) {
 	c.T.Helper()
 	piece := make([][]byte, 10)

@@ -18,8 +18,9 @@ func (s certificateSources) all() []*certificates.Source {
 	return slices.DeleteFunc([]*certificates.Source{s.clients, s.cluster}, func(s *certificates.Source) bool { return s == nil })
 }
 
-// openCertificates reads all certificate files. After an error it still returns the readable ones.
-// joined is passed on as certificates.Config.Joined.
+// openCertificates reads all certificate files. On an error, it still returns the sources that it
+// could read.
+// The argument "joined" is passed on as certificates.Config.Joined.
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
 	if c.TLSCert != "" {

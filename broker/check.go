@@ -23,17 +23,16 @@ import (
 type Outlook struct {
 	// Config is the configuration with defaults filled in.
 	Config Config
-	// HasData is true if a broker has used the data directory, and InUse if a broker is using it now.
+	// HasData is true if a broker has used the data directory. InUse is true if one is using it now.
 	HasData, InUse bool
 	// DataBytes is the size of the log. FreeDisk is the free space of its file system, or -1 if
 	// unknown.
 	DataBytes, FreeDisk int64
-	// Copies is how many brokers have a copy of each queue, and Groups the number of queue
-	// groups.
+	// Copies is how many brokers have a copy of each queue. Groups is the number of queue groups.
 	Copies, Groups int
-	// Backbone is the address on which the broker would listen for other brokers; "" if it is alone
-	// or uses NATS. Awaited is true if that host name doesn't resolve to this machine yet, in which
-	// case the broker waits until it does.
+	// Backbone is the address on which the broker would listen for other brokers. It is "" if the
+	// broker is alone or uses NATS. Awaited is true if the host name in Backbone doesn't resolve to
+	// this machine yet. The broker would then wait until the name does.
 	Backbone string
 	Awaited  bool
 	// MaxConnections is how many AMQP connections can be open.
@@ -54,8 +53,8 @@ type Certificate struct {
 // nothing, but briefly binds each listen address.
 //
 // Check reads very little of the log; use log.Verify to detect damage. It is not an error if a
-// running broker holds the data directory and its addresses, since c may be meant for its next
-// start.
+// running broker holds the data directory and the listen addresses, since c may be meant for that
+// broker's next start.
 func Check(c Config) (Outlook, error) {
 	c, err := c.complete()
 	o := Outlook{Config: c, FreeDisk: -1}
@@ -88,7 +87,7 @@ func (o *Outlook) checkData() error {
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {
-		return nil // The rest comes from the cluster when the broker joins.
+		return nil // The broker learns the numbers of copies and groups when it joins.
 	}
 	layout, _, err := cluster.ReadLayout(c.Data, c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {

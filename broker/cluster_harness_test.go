@@ -92,8 +92,8 @@ func (c *testCluster) cut(name string) {
 	}
 }
 
-// dropRaftFrom makes the named brokers drop all raft messages from one broker. They still see that
-// it is alive.
+// dropRaftFrom makes the named brokers drop all raft messages from the broker "from". They still see
+// that the sender is alive.
 func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	for _, name := range names {
 		c.dropped.Store(raftLink{from, name}, true)
@@ -107,7 +107,7 @@ func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	}
 }
 
-// applied waits until the named brokers have applied as much of a group as the broker "from".
+// applied waits until the named brokers reach the applied index of the broker "from" in group g.
 func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	c.T.Helper()
 	index := c.Brokers[from].Groups().Get(g).Applied()
@@ -116,8 +116,8 @@ func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	})
 }
 
-// promotion waits until a broker knows the successor of a term's leader, and returns the record of
-// that promotion.
+// promotion waits until a broker knows which leader of group g came next after the given term. It
+// returns the record of that leader's promotion.
 func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (first elect.Promotion) {
 	c.T.Helper()
 	cluster := c.Brokers[name].Cluster()
@@ -144,7 +144,7 @@ func (c *testCluster) enter(name string) {
 	}
 }
 
-// changeMembers changes the cluster's members through a broker.
+// changeMembers asks the broker "by" to change the cluster's members.
 func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	c.T.Helper()
 	err := c.Brokers[by].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
@@ -157,7 +157,8 @@ func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	}
 }
 
-// moveQueue moves a queue through a broker, and waits until the former group has dropped the queue.
+// moveQueue asks the broker "by" to relocate a queue, and waits until the former group has dropped
+// the queue.
 func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()
 	b := c.Brokers[by]

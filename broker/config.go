@@ -62,8 +62,8 @@ type Config struct {
 	HTTP string
 	// HTTPS is like HTTP, but with TLS. Default none.
 	HTTPS string
-	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If it is
-	// in use, the broker logs a warning and runs without it. Default none.
+	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
+	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string
 	// Fsync sets when a write counts as durable: "always" (default), "interval" or "never". On power
 	// loss, "interval" loses up to FsyncInterval of writes, and "never" loses all that the operating
@@ -74,10 +74,10 @@ type Config struct {
 	// It must be the same on all brokers.
 	AckQuorum string
 	// Groups is the number of queue groups. Default: 3 in a cluster, 1 for a standalone broker. An
-	// existing data directory keeps its number.
+	// existing data directory keeps its number of groups.
 	Groups int
 	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
-	// fewer. An existing data directory keeps its number.
+	// fewer. An existing data directory keeps its number of copies.
 	Copies int
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.
 	// Default 16 MiB, at most 512 MiB. A broker refuses bodies above a sixteenth of its
@@ -96,8 +96,8 @@ type Config struct {
 	FrameMax int
 	// ChannelMax is the largest number of channels of a connection. Default 2047.
 	ChannelMax int
-	// MaxConnections is how many AMQP connections can be open. Default: as many as the
-	// process's open files and MemoryLimit have room for.
+	// MaxConnections is how many AMQP connections can be open. Default: as many as MemoryLimit and
+	// the process's limit on open files allow.
 	MaxConnections int
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
 	// nacked. The wait for a leader counts only while no earlier publish completes. Default 30 s.
@@ -117,8 +117,9 @@ type Config struct {
 	// ClusterSecret is shared by the brokers. A broker without it can't connect.
 	ClusterSecret string
 	// ClusterTLSCert, ClusterTLSKey and ClusterTLSCA are PEM files for TLS between brokers. Each
-	// broker presents a certificate for its host in Cluster, signed by the CA. With NATS they secure
-	// the connection to the NATS servers: set the CA, the certificate and key, or all three.
+	// broker presents a certificate for its host in Cluster, signed by the CA. With NATS, the files
+	// secure the connection to the NATS servers. In that case, set only the CA, only the certificate
+	// and key, or all three.
 	ClusterTLSCert, ClusterTLSKey, ClusterTLSCA string
 	// NATS is the URL of an external NATS cluster to be used as the backbone.
 	NATS string
@@ -128,8 +129,8 @@ type Config struct {
 	// LoadDefinitions is a definitions file in RabbitMQ's export format. It is applied before clients
 	// are served, unless it is the file that the cluster applied last. Default: none.
 	LoadDefinitions string
-	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take long.
-	// From then on the broker's Condition and CheckProgress may be called. Default: none.
+	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take a long
+	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
 	// Clock is the wall clock. It measures the time during which no broker ran, for the expiry of
 	// messages and producers. A running broker uses elapsed time instead. Default: time.Now.
@@ -247,7 +248,7 @@ func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 }
 
 // mustJoin reports whether the broker has yet to join its cluster. REQUIRES: c.Cluster holds the
-// result of peers.
+// result of c.peers.
 func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 }
 
 // link returns the part of c that says how to reach the other brokers.

@@ -27,7 +27,7 @@ func TestFounderKeepsHostNameOrNATAddressWithJoinFlag(t *testing.T) {
 			t.Fatal(err)
 		}
 		if peers, err := config.peers(nil); peers["b1"] != c.want {
-			t.Errorf("listening on %s, formerly at %s: got %s, %v, want %s", c.listens, c.former, peers["b1"], err, c.want)
+			t.Errorf("listening on %s, formerly at %s: the broker's address is %s (error %v), want %s", c.listens, c.former, peers["b1"], err, c.want)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func TestBehaviour26Blocked(t *testing.T) {
 	f.Block("")
 	bt.Receive[*amqp.ConnectionUnblocked](c, 0)
 	bt.Receive[*amqp.ConnectionUnblocked](idle, 0)
-	// The frames sent while blocked are read now.
+	// The broker now reads the frames that the clients sent while they were blocked.
 	bt.Receive[*amqp.ChannelFlowOk](c, 1)
 	bt.Receive[*amqp.ChannelFlowOk](old, 1)
 	c.ExpectSilence()
@@ -231,7 +231,7 @@ func TestUnreadableMessageIsReportedToClient(t *testing.T) {
 		c.Send(1, ask)
 		m := bt.Receive[*amqp.ConnectionClose](c, 0)
 		if want := "INTERNAL_ERROR - a message of queue 'q' in vhost '/' can't be read"; m.ReplyCode != 541 || m.ReplyText != want {
-			t.Errorf("%s: %d %q, want %q", name, m.ReplyCode, m.ReplyText, want)
+			t.Errorf("%s: the connection closed with %d %q, want 541 %q", name, m.ReplyCode, m.ReplyText, want)
 		}
 		c.Send(0, &amqp.ConnectionCloseOk{})
 		c.ExpectEnd()
@@ -276,7 +276,7 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 		select {
 		case d := <-deliveries:
 			if string(d.Body) != fmt.Sprint(i) {
-				t.Fatalf(bt.BrokenPromise+"delivery %d is %q, want them in order", i, d.Body)
+				t.Fatalf(bt.BrokenPromise+"delivery %d is %q, want the messages in publish order", i, d.Body)
 			}
 			if err := d.Ack(false); err != nil {
 				t.Fatal(err)
@@ -297,8 +297,8 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 	}
 }
 
-// A gateway resumes when its leader was slow to answer or a message was lost. Regression: resuming
-// redelivered all the gateway's unacked messages, and deleted auto-delete queues.
+// A gateway resumes its session with the leader after a slow answer or a lost message.
+// Regression: resuming redelivered all the gateway's unacked messages, and deleted auto-delete queues.
 func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -365,7 +365,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 	if err := <-served; err != nil {
 		t.Error(err)
 	}
-	// The broker keeps running, and may have started this goroutine late.
+	// The broker keeps running, and may have started the goroutine below after IgnoreCurrent ran.
 	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/deadletter.(*Worker).refreshTopology")
 	goleak.VerifyNone(t, before, worker)
 }
@@ -397,8 +397,8 @@ func TestPublishingClientReceivesCloseReason(t *testing.T) {
 	}
 }
 
-// A connection's resources are free by the time of close-ok, even if the client keeps the socket
-// open.
+// The broker frees a connection's resources before it sends close-ok, even if the client keeps the
+// socket open.
 func TestClosedConnectionReleasesItsResources(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -491,7 +491,7 @@ func TestRefusedPublishesAreNacked(t *testing.T) {
 	d.ExpectConnectionError(541, "INTERNAL_ERROR - transaction not committed: "+raftgroup.ErrStopping.Error())
 }
 
-// After a broker was paused, buffered deliveries are written only once the leader confirms that
+// After a broker was paused, it writes buffered deliveries only once the leader confirms that
 // they still belong to the client.
 func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	t.Parallel()
@@ -508,7 +508,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	for i := range 20 {
 		clock.Add(int64(pause.Threshold) + 1)
 		c.Publish("", "q", fmt.Sprint(i))
-		// Other replies are not held back.
+		// The broker holds back only the delivery, so this declare gets its reply.
 		bt.Call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q", Passive: true})
 		for _, w := range b.Gateways().All() {
 			w.Tick()

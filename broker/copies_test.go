@@ -73,7 +73,7 @@ func (f forgetful) Recent(index uint64) ([]byte, bool) {
 	return f.Bodies.Recent(index)
 }
 
-// A body is fetched if it is no longer in the leader's memory, or is too large to be sent inline.
+// A broker fetches a body that is no longer in the leader's memory, or is too large to be sent inline.
 func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })

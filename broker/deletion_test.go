@@ -71,7 +71,8 @@ func watchDeletes(t *testing.T, b *broker.Broker, before func(), after func(mess
 	}
 }
 
-// refused reports whether a method was refused with a code, and fails on any other error.
+// refused reports whether err is an error. It fails the test unless err is nil or an AMQP error with
+// the given code.
 func refused(t *testing.T, err error, code int) bool {
 	t.Helper()
 	var refusal *amqp091.Error
@@ -81,8 +82,8 @@ func refused(t *testing.T, err error, code int) bool {
 	return err != nil
 }
 
-// besideDeletes calls round repeatedly, each time with a new queue, on a single broker and on a
-// cluster. Two clients act concurrently; in the cluster they use different brokers.
+// besideDeletes calls the function "round" repeatedly, each time with a new queue, on a single broker
+// and on a cluster. Each call gets two clients; in the cluster they use different brokers.
 func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker, name string, one, other bt.Client)) {
 	play := func(t *testing.T, leader, b1, b2 *broker.Broker) {
 		one, other := bt.Dial(t, b1.AMQPAddr().String()), bt.Dial(t, b2.AMQPAddr().String())
@@ -126,7 +127,7 @@ func TestDeleteIfEmptyLosesNoConcurrentPublish(t *testing.T) {
 		both.Wait()
 		if refused(t, deleted, amqp091.PreconditionFailed) {
 			if n := publisher.Messages(name); n != 4 {
-				t.Errorf(bt.BrokenPromise+"%s was not deleted, and has %d of 4 messages", name, n)
+				t.Errorf(bt.BrokenPromise+"queue %s was not deleted, and has %d messages, want 4", name, n)
 			}
 		} else if n := taken.Load() - before; n > 0 {
 			t.Errorf(bt.BrokenPromise+"%s was deleted with %d messages, want it deleted only when empty", name, n)
@@ -179,7 +180,7 @@ func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 
 // Regression: cancelling an auto-delete queue's last consumer waited for the queue's dead letters
 // without a time limit.
-func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
+func TestCancelWaitsOnlyBrieflyForDeadLetters(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
@@ -236,8 +237,8 @@ func TestInterruptedQueueDeletionIsFinishedLater(t *testing.T) {
 	bt.AwaitDeleted(t, b, "inherited")
 }
 
-// A group's leader doesn't know the newest queues while it can't reach the topology's leader. It
-// must not remove unknown queues then, because they may hold confirmed messages.
+// A group's leader doesn't know the newest queues while it can't reach the topology's leader. During
+// that time, the group's leader must not remove unknown queues, because they may hold confirmed messages.
 func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -256,7 +257,7 @@ func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 	unregistered := map[entry.QueueID]bool{stray: true}
 	left, err := b.Metadata().Reconcile(soon, g, unregistered)
 	if err == nil || !left[stray] || !there() {
-		t.Errorf("Reconcile returned %v, left %v, queue exists: %v; want an error and the queue kept", err, left, there())
+		t.Errorf("Reconcile returned error %v and left the queues %v (queue exists: %v); want an error and the queue kept", err, left, there())
 	}
 	reach()
 	if _, err := b.Metadata().Reconcile(ctx, g, unregistered); err != nil || there() {

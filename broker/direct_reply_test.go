@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Other brokers delete the in-memory queues of a broker that is silent for too long.
+// If a broker is silent for too long, the other brokers delete its in-memory queues, including the
+// queues for direct replies.
 func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)

@@ -3,7 +3,7 @@
 // lists them, and follows a message through them.
 //
 // To read the wiring, begin with start.go and shutdown.go. storage.go, open.go and servers.go create
-// the parts, ready.go waits for them, and events.go passes their events to one another.
+// the parts, ready.go waits for them, and events.go passes events between them.
 //
 // # Overload
 //

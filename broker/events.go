@@ -21,7 +21,7 @@ func (b events) catchUp() {
 	b.metadata.Loop().Call(func() { b.server.SetCopies(b.layout.PresentCopies()) })
 	b.cluster.ApplyAlarms()
 	for _, p := range b.cluster.Peers() {
-		if !p.Up { // A peer that never connected is never reported as down.
+		if !p.Up { // The cluster sends no OnPeerDown for a peer that never connected.
 			b.OnPeerDown(p.Name)
 		}
 	}
@@ -52,7 +52,7 @@ func (b events) Use() map[topology.LimitOf]topology.Use {
 }
 
 // OnRelocated is called when queues start or finish relocating to another group. It returns when this
-// broker has no publishes or dead letters in flight to their former groups.
+// broker has no publishes or dead letters in flight to the former groups of those queues.
 func (b events) OnRelocated(relocations uint64, queues []topology.RelocatedQueue) {
 	if b.life.Ready() {
 		b.server.SettleRelocations(b.life.Context(), relocations, queues)
@@ -95,9 +95,9 @@ func (b *Broker) watchLog() {
 }
 
 // readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
-// brokers have the missing data, and this broker must neither serve nor lead without it. A broker
-// may have the only copy of a group, because it is standalone or others are still joining. Such a
-// broker keeps running and serves the messages that it can read.
+// brokers have the missing data, and this broker must neither serve nor lead without that data.
+// The exception is a broker that has the only copy of a group, because it is standalone or others
+// are still joining. Such a broker keeps running and serves the messages that it can read.
 func (b *Broker) readFailed(err error) {
 	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.life.Fail(err)

@@ -28,7 +28,8 @@ import (
 )
 
 // This file exports internals to the tests of package broker_test. Those tests can't be in package
-// broker, because brokertest imports it. A test that needs no internals belongs in broker/tests.
+// broker: they import brokertest, which imports broker. A test that needs no internals belongs in
+// broker/tests.
 
 // shortKeep lets relocations finish quickly.
 const shortKeep = 50 * time.Millisecond
@@ -75,7 +76,8 @@ func (b *Broker) Source() *management.Source {
 	return s
 }
 
-// StartingSource returns the source as it is before the broker serves clients.
+// StartingSource returns a source for the HTTP API in the state that it has before the broker serves
+// clients.
 func (b *Broker) StartingSource() *management.Source {
 	s := management.New(management.Config{Name: b.config.Name, Life: lifecycle.New(context.Background())})
 	s.Open(b.components())

@@ -50,7 +50,7 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 	c.Declare("reject", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish", "x-ack-quorum": "leader"})
 	c.PublishConfirmed("drop", bt.Texts("1 2 3")...)
 	if acked := c.PublishAll("", "reject", bt.Texts("1 2 3")...); fmt.Sprint(acked) != "[true true false]" {
-		t.Errorf("acked %v, want only the first two", acked)
+		t.Errorf("the publishes were acked as %v, want only the first two acked", acked)
 	}
 	held, _, err := c.Get("reject", false)
 	bt.Must(t, err)
@@ -58,7 +58,7 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 	cluster.Leader(bt.FirstGroup, leader)
 	c.ExpectEmpty("dead") // A get waits until the new leader knows which messages are unacked.
 	if acked := c.PublishAll("", "reject", bt.Texts("4 5")...); fmt.Sprint(acked) != "[true false]" {
-		t.Fatalf("acked %v, want only the first", acked)
+		t.Fatalf("the publishes were acked as %v, want only the first acked", acked)
 	}
 	bt.Must(t, held.Ack(false))
 	c.ExpectQueue("reject", "2 4")
@@ -116,10 +116,10 @@ func TestPrioritiesSurviveFailover(t *testing.T) {
 		var p uint8
 		var n int
 		if _, err := fmt.Sscanf(string(d.Body), "%d-%d", &p, &n); err != nil || p != d.Priority || d.Redelivered {
-			t.Fatalf(bt.BrokenPromise+"delivery %d is %s of priority %d, %v; want its published priority and no redelivery", i, bt.Marked(d), d.Priority, err)
+			t.Fatalf(bt.BrokenPromise+"delivery %d is %s with priority %d (parse error: %v); want its published priority and no redelivery", i, bt.Marked(d), d.Priority, err)
 		}
 		if before, any := last[p]; any && n <= before {
-			t.Fatalf(bt.BrokenPromise+"%s arrived after %d-%d, want publish order", d.Body, p, before)
+			t.Fatalf(bt.BrokenPromise+"message %s arrived after message %d-%d, want publish order", d.Body, p, before)
 		}
 		last[p] = n
 	}
@@ -188,7 +188,8 @@ func TestSingleActiveConsumerSurvivesFailover(t *testing.T) {
 	}
 }
 
-// The active consumer's broker is lost. The next consumer first gets the unacked messages.
+// The active consumer's broker is lost. The next consumer gets the lost consumer's unacked messages
+// before any others.
 func TestNextConsumerBecomesActiveAfterBrokerLoss(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)

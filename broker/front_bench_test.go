@@ -9,8 +9,8 @@ import (
 )
 
 // BenchmarkFront measures a message's whole path through the AMQP server. One connection publishes
-// with confirms, and another consumes and acks. It uses 1 KiB bodies, windows of 500 and an
-// in-memory group. The time includes the clients.
+// with confirms, and another consumes and acks. The benchmark uses 1 KiB bodies, confirm and
+// prefetch windows of 500 messages, and an in-memory group. The time includes the clients' work.
 func BenchmarkFront(b *testing.B) {
 	_, address := serveFront(b, broker.StartInMemory(b, 1))
 	const window = 500

@@ -14,7 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// pipeEnd is an end of a net.Pipe with a loopback address, which the user guest requires.
+// pipeEnd is an end of a net.Pipe. It reports a loopback address, because the user guest can log in
+// only over loopback.
 type pipeEnd struct{ net.Conn }
 
 func (pipeEnd) LocalAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
@@ -34,8 +35,8 @@ func opening() []byte {
 	return amqp.AppendMethod(b, 1, &amqp.ChannelOpen{})
 }
 
-// wrapped splits input into pieces, each prefixed by a type and a length, and wraps each in a valid
-// frame on channel 1. This lets the fuzzer get past the framing.
+// wrapped reads input as a series of pieces that each begin with a type byte and a length byte. It
+// wraps each piece in a valid frame on channel 1. This lets the fuzzer get past the framing.
 func wrapped(input []byte) (out []byte) {
 	for len(input) > 2 {
 		kind, n := 1+input[0]%3, min(int(input[1]), len(input)-2)

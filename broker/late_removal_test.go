@@ -19,8 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: if clients left while the majority was away for longer than --publish-timeout, their
-// in-memory queues stayed until the broker restarted.
+// Regression: if clients left while a majority of the brokers was down for longer than
+// --publish-timeout, the clients' in-memory queues stayed until their broker restarted.
 func TestAbandonedQueuesAreDeletedOnceMajorityIsBack(t *testing.T) {
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
@@ -30,7 +30,7 @@ func TestAbandonedQueuesAreDeletedOnceMajorityIsBack(t *testing.T) {
 	consumer.Declare("auto-delete", func(m *amqp.QueueDeclare) { m.Exclusive, m.AutoDelete = false, true })
 	bt.Call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "auto-delete"})
 	c.Stop("b2", "b3")
-	c.Eventually("the last broker to step down", func() bool { // Otherwise its proposals would commit later.
+	c.Eventually("the last broker to step down", func() bool { // If it still led, its proposals would commit later.
 		loop := c.Brokers["b1"].Metadata().Loop()
 		leads, err := raftgroup.Ask(t.Context(), loop, func() bool { return loop.Term() != 0 })
 		return err == nil && !leads
@@ -94,11 +94,12 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	reachAll()
 	bt.Must(t, m.CatchUp(t.Context()))
 	if n, _, err := front.QueueCounts(t.Context(), q); n != 1 || err != nil || front.Version() != version {
-		t.Errorf(bt.BrokenPromise+"the queue has %d messages, %v; the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
+		t.Errorf(bt.BrokenPromise+"the queue has %d messages (error %v), and the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
 	}
 }
 
-// cutOffFromLeaders disconnects a broker's gateways from the groups' leaders until reach is called.
+// cutOffFromLeaders disconnects a broker's gateways from the groups' leaders. The returned function
+// reconnects them.
 func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func()) {
 	servers := make(map[entry.GroupID]*gateway.Server)
 	for _, g := range groups {
@@ -116,7 +117,7 @@ func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func())
 
 // Regression: a broker deleted a queue from its group and was cut off. The queue was still
 // registered, so another broker recreated it, and clients filled it. Then the first broker came
-// back and unregistered it.
+// back and unregistered the recreated queue.
 func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -134,7 +135,7 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 		}
 		cancel()
 		if _, _, err := front.QueueCounts(t.Context(), q); !errors.Is(err, queue.ErrNoQueue) {
-			t.Errorf("counting %s returned %v, want ErrNoQueue", q.Name, err)
+			t.Errorf("counting the messages of queue %s returned %v, want ErrNoQueue", q.Name, err)
 		}
 	}
 	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
@@ -173,8 +174,8 @@ func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
 }
 
-// Regression: a broker that was cut off right after deleting a queue left it registered for a
-// minute. Publishes were confirmed and dropped.
+// Regression: if a broker was cut off right after it deleted a queue, the queue stayed registered
+// for a minute. Publishes to the queue were confirmed and dropped.
 func TestLeaderFinishesDeletionStartedByCutOffBroker(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)

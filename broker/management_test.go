@@ -66,7 +66,8 @@ func TestArgumentSizeLimitAppliesOnlyToNewObjects(t *testing.T) {
 	}
 }
 
-// stopping stops a broker once a backup has begun.
+// stopping is a writer for a backup. Once it holds more than 1 MiB, it calls interrupt, which stops a
+// broker.
 type stopping struct {
 	bytes.Buffer
 	interrupt func()
@@ -139,12 +140,12 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	go func() {
 		defer close(imported)
 		done, err := admin.Importer(at.Source()).Import(t.Context(), d, "guest")
-		t.Logf("the import made %d objects, error %v", done.Made, err)
+		t.Logf("the import created %d objects (error: %v)", done.Made, err)
 	}()
 	<-time.After(20 * time.Millisecond)
 	c.cut(leader)
 	<-imported
-	c.Eventually("all or none of the imported objects", func() bool {
+	c.Eventually("the broker to have all or none of the imported objects", func() bool {
 		count, vhost := 0, false
 		at.Metadata().View(func(s *topology.State) {
 			count = len(s.Queues("new"))
@@ -190,7 +191,7 @@ func TestCutOffBrokerStopsWhileMovingMessages(t *testing.T) {
 	<-ended
 }
 
-// Other brokers send requests as soon as there is a link, even to a broker that is still starting.
+// Brokers send requests to a peer as soon as they have a link to it, even if the peer is still starting.
 func TestStartingBrokerListsItsQueues(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)

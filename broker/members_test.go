@@ -70,8 +70,8 @@ func TestClientsReceiveAllBrokerAddresses(t *testing.T) {
 	}
 }
 
-// b2 is a founder and b3 has joined. Each changes its address while the other is stopped, so each
-// knows only the other's old address.
+// b2 is a founder of the cluster, and b3 joined later. Each changes its address while the other is
+// stopped, so each knows only the other's old address.
 func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 2)
@@ -107,7 +107,7 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Start("b3")
 	b := c.Brokers["b3"]
 	if names := b.Layout().Names(); !slices.Equal(names, c.Names) || b.Layout().Copies() != 3 || b.Config().Cluster["b2"] != c.Configs["b2"].Cluster["b2"] {
-		t.Errorf("brokers %q at %v, %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Copies())
+		t.Errorf("the layout has the brokers %q at %v and %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Copies())
 	}
 	c.Eventually("the stored members to be restored", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
 	for i, m := range b.Metadata().Members().Brokers {
@@ -118,7 +118,8 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-// Until other brokers join, there is only one copy, so no broker could replace a damaged log.
+// The broker was opened so that others can join it. Until they do, it has the only copy of the data,
+// so a damaged log can't be restored from another broker.
 func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 1, bt.Standalone)

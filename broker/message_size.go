@@ -7,11 +7,11 @@ import (
 
 // memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. A
 // message is in memory up to seven times on its way to the log and to a consumer. These copies must
-// fit in the memory above the default watermark of 40 %.
+// fit in the memory that remains above the default memory limit, which is 40 % of the machine's.
 const memoryPerMessage = 16
 
-// largestMessage returns the largest body that a broker accepts, given its bytes of memory. 0 means
-// that the memory is unknown.
+// largestMessage returns the largest body that a broker accepts on a machine with the given memory,
+// in bytes. An argument of 0 means that the amount of memory is unknown.
 func (c Config) largestMessage(memory int64) int64 {
 	if memory <= 0 {
 		return c.MaxMessageSize

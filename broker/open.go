@@ -22,13 +22,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The topology may use 1/topologyShare of Config.MemoryLimit, but at least leastTopology bytes.
+// The topology may use Config.MemoryLimit/topologyShare or leastTopology bytes, whichever is larger.
 const (
 	topologyShare = 4
 	leastTopology = 16 << 20
 )
 
-// loopConfig returns the configuration of a group's loop. name appears in log lines.
+// loopConfig returns the configuration of a group's loop. The given name appears in log lines.
 func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 	c := raftgroup.Config{Name: name, Logger: b.logger, OnFailure: b.life.Fail}
 	if g != entry.Topology {
@@ -57,7 +57,8 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
 	c.Transport, c.Feeder = b.cluster.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
-	// The topology group sends without delay, because each change waits until all brokers apply it.
+	// The topology group sends appends and commit indexes without delay, because each topology change
+	// waits until all brokers have applied it.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
 	var node *replicate.Node
 	c.OnRecent = func() { expireRecent(l, node) }
@@ -137,14 +138,14 @@ func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order}})
 }
 
-// newGroupLoop makes the loop of a queue group, and the server of its gateways.
+// newGroupLoop creates the loop of a queue group, and the server that answers the group's gateways.
 func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgroup.Loop {
 	l := raftgroup.New(config)
 	b.servers.Put(id, gateway.NewServer(l, id, b.cluster.Serving))
 	return l
 }
 
-// addGroup completes c, and creates and registers the queue group.
+// addGroup fills in the remaining fields of c. It then creates and registers the queue group.
 func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
 	c.Server = b.servers.Get(id)
@@ -173,7 +174,7 @@ func (b *Broker) newRelocator() *relocation.Worker {
 		Bodies: func(ctx context.Context) relocation.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 		Quorum: func(q *topology.Queue) replicate.Quorum {
 			quorums := b.metadata.AckQuorums()
-			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // No publisher would resend a lost message.
+			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // At least a majority, because no publisher would resend a lost message.
 		},
 		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.tuning.keepRelocated, Logger: b.logger,
 	})

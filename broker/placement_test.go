@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// moveTest is a cluster with one queue group, whose copies the test places.
+// moveTest is a cluster with one queue group. The test chooses which brokers have the group's copies.
 type moveTest struct {
 	*testCluster
 	p    *bt.Raw
@@ -50,7 +50,8 @@ func (c *moveTest) place(brokers ...uint64) {
 // connect sends later publishes through the named broker.
 func (c *moveTest) connect(name string) { c.p = bt.Confirming(c.T, c.Address(name)) }
 
-// publishNext publishes n messages and waits for their confirms, whose tags start at first.
+// publishNext publishes n messages and waits for their confirms. The argument "first" is the delivery
+// tag of the first confirm.
 func (c *moveTest) publishNext(first, n uint64) {
 	c.T.Helper()
 	for range n {
@@ -66,9 +67,9 @@ func (c *moveTest) allThere(name string) {
 	bt.Confirming(c.T, c.Address(name)).ExpectQueue("q", bt.Numbers(int(c.sent))...)
 }
 
-// A broker is away while the group's copies move, and comes back with a stale copy. By then the
-// group has no majority, and another former member starts an empty copy. These two brokers must not
-// elect a leader.
+// A broker is away while the group's copies move, and comes back with a stale copy. By then a
+// majority of the group's members is down, and another former member starts an empty copy. The two
+// former members must not elect a leader.
 func TestFormerMembersCannotElectALeader(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 5, 3)
@@ -119,7 +120,7 @@ func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	goes := has[slices.IndexFunc(has, func(n uint64) bool { return brokerName(n) != leader })]
 	stay := slices.DeleteFunc(slices.Clone(has), func(n uint64) bool { return n == goes })
 	c.place(append(stay, free[0])...)
-	c.Eventually("the new copy", func() bool { return c.Brokers[brokerName(free[0])].Groups().Get(bt.FirstGroup) != nil })
+	c.Eventually("the new copy to be opened", func() bool { return c.Brokers[brokerName(free[0])].Groups().Get(bt.FirstGroup) != nil })
 	c.cut(brokerName(free[0]))
 	<-time.After(2 * time.Second) // There is no event to wait for: the test checks that nothing happens.
 	if c.Brokers[leader].Layout().HasCopy(brokerName(goes), bt.FirstGroup) != (c.Brokers[brokerName(goes)].Groups().Get(bt.FirstGroup) != nil) {
@@ -147,8 +148,8 @@ func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
 	}
 }
 
-// An admitted broker that never starts doesn't raise the quorum: two of three are still enough for
-// a change.
+// A broker that was admitted to the cluster but never starts doesn't raise the quorum. Two of the
+// other three brokers are still enough to change the topology.
 func TestNeverStartedBrokerHasNoVote(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 3, 3)

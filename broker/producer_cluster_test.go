@@ -61,7 +61,7 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	still := c.Brokers[mirrors[0]].Gateways().Get(bt.FirstGroup)
 	var late []*amqp091.DeferredConfirmation
 	_, term := still.Known()
-	still.SetLeader(mirrors[1], term) // That broker does not lead, so the gateway keeps the publishes.
+	still.SetLeader(mirrors[1], term) // mirrors[1] is not the real leader, so the gateway keeps the publishes.
 	for n := int64(2); n <= 5; n++ {
 		d, err := slow.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, slow.Message(n))
 		bt.Must(t, err)
@@ -72,15 +72,15 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	still.SetLeader(leader, term)
 	for _, d := range late {
 		if acked, err := d.WaitContext(t.Context()); err != nil || !acked {
-			t.Errorf("a late duplicate: acked %v, error %v; want an ack", acked, err)
+			t.Errorf("the confirm of a late duplicate has acked=%v (error %v), want an ack", acked, err)
 		}
 	}
 	other.ExpectSequences("q")
 }
 
-// Only the commit shows whether a producer's publish is a duplicate, so its confirm waits for the
-// commit even with a weaker quorum. A duplicate follows the original in the log, so the original is
-// at least as durable.
+// Only the commit shows whether a producer's publish is a duplicate. So the confirm waits for the
+// commit, even if the ack quorum is less than a majority. A duplicate follows the original in the
+// log, so the original is at least as durable as the duplicate.
 func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -101,7 +101,8 @@ func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
 	p.ExpectQueue("weak", "1", "2", "plain")
 }
 
-// A duplicate with a stronger quorum than the original is confirmed only when that quorum is met.
+// If a duplicate asks for a stronger quorum than the original, it is confirmed only when the stronger
+// quorum is met.
 func TestADuplicateWaitsForItsOwnQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

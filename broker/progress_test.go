@@ -34,7 +34,7 @@ func TestCheckProgressReportsStuckLoop(t *testing.T) {
 		t.Errorf("CheckProgress returned %v, want an error about the stuck loop", err)
 	}
 	works := b.watchdog
-	b.watchdog = watchdog.New(l, directory, func(func()) bool { return true }) // This watchdog's test write never finishes.
+	b.watchdog = watchdog.New(l, directory, func(func()) bool { return true }) // This watchdog's probe of the disk never finishes.
 	if err := check(); err != nil {
 		t.Errorf("CheckProgress returned %v, want nil while the disk hangs", err)
 	}

@@ -128,8 +128,8 @@ func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
 	c.finish()
 }
 
-// A client keeps its unacked messages when the queue moves. If requeued, they take their old
-// positions in the new group.
+// A client keeps its unacked messages when the queue is relocated. A message that the client requeues
+// keeps its position in the queue, which is now in the new group.
 func TestRequeuedMessagesKeepPositionAfterRelocation(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
@@ -187,7 +187,7 @@ func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "3", "2", "1", "0")
 }
 
-// Counts, a purge and a deletion cover both groups.
+// While a queue is being relocated, counts, a purge and a deletion cover its former and its new group.
 func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
@@ -211,7 +211,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	if ok := bt.Call[*amqp.QueuePurgeOk](c.Raw, &amqp.QueuePurge{Queue: "q"}); ok.MessageCount != 3 {
 		t.Errorf("%d messages purged, want 3", ok.MessageCount)
 	}
-	// The other unacked message keeps the queue in its former group.
+	// The first message stays unacked, which keeps the queue in its former group.
 	reader.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
 	bt.Eventually(c.T, "the requeued message to reach its new group", func() bool {
 		q := c.broker.Metadata().Queue("/", "q")
@@ -242,6 +242,6 @@ func TestARestoreFindsTheMessagesInAQueuesFormerGroup(t *testing.T) {
 	c.watcher.Delivery()
 	c.move()
 	if answer := bt.RestoreTo(t, c.broker, "", saved, 409); !strings.Contains(answer, "has 1 messages") {
-		t.Errorf("the restore was refused with %s, want it to name the queue's one message", answer)
+		t.Errorf("the restore was refused with %s, want the refusal to say that the queue has 1 message", answer)
 	}
 }

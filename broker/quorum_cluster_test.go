@@ -46,7 +46,7 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	p := bt.Confirming(t, c.Address(leader))
 	p.Declare("weak", bt.AckQuorum("leader"))
 	c.dropRaftFrom(leader, mirrors...)
-	c.dropRaftFrom(mirrors[0], mirrors[1]) // Otherwise they would elect a leader, which would confirm.
+	c.dropRaftFrom(mirrors[0], mirrors[1]) // Keep the mirrors from electing a new leader, which would confirm the publish.
 	c.dropRaftFrom(mirrors[1], mirrors[0])
 	c.Eventually("the leader to notice that its mirrors are lost", func() bool {
 		hears := make(chan bool, 1)
@@ -63,8 +63,8 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	p.ExpectQueue("weak", "waits")
 }
 
-// With a quorum of 2 among 5, a confirmed message may be on the leader and one mirror only. When
-// the leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
+// With an ack quorum of 2 and 5 copies, a confirmed message may be on the leader and one mirror only.
+// When the leader is lost, that mirror must be promoted. A majority vote alone would not ensure this.
 func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 	// This test is not parallel: other clusters in this process would make its brokers time out.
 	for round := range 3 {
@@ -85,7 +85,7 @@ func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 				p.Publish("", "q", want[i+1])
 			}
 			p.ExpectAcks(2, 21)
-			_, term := c.Brokers[leader].Gateways().Get(bt.FirstGroup).Known() // The HTTP API would wait for the other brokers.
+			_, term := c.Brokers[leader].Gateways().Get(bt.FirstGroup).Known() // Ask the gateway, because the HTTP API would wait for the other brokers.
 			c.cut(leader)
 
 			promotion := c.promotion(keeps, bt.FirstGroup, term)

@@ -69,7 +69,7 @@ func (r quorumRecorder) Submit(s *gateway.Submission) {
 }
 
 // Publishes share a submission only if they have the same quorum. Ops that need no confirm, such as
-// acks, use the majority.
+// acks, use the quorum "majority".
 func TestASubmissionHasOneQuorum(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

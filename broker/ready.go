@@ -11,13 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// leaderTimeout is how long a start waits for the leader of a queue group that has no majority. It
-// is long enough for running brokers to connect.
+// leaderTimeout is how long a starting broker waits for the leader of a queue group that has no
+// majority. This is long enough for running brokers to connect.
 const leaderTimeout = 3 * time.Second
 
-// awaitReady waits until every group has a leader, and reconciles the registry with the groups that
-// this broker leads. The topology must have a leader. A queue group without a majority doesn't
-// delay the start: its requests wait in its gateway while the other queues are served.
+// awaitReady waits until every group has a leader, and reconciles the registry of queues with the
+// groups that this broker leads. The topology must have a leader. A queue group without a majority
+// doesn't delay the start: its requests wait in its gateway while the other queues are served.
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -35,7 +35,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	brief, cancelAlign := context.WithTimeout(ctx, leaderTimeout)
 	defer cancelAlign()
 	if err := b.member.AlignCopies(brief); err != nil && b.life.Failure() == nil {
-		b.member.Wake() // The member retries in the background.
+		b.member.Wake() // b.member retries the alignment in the background.
 	}
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	}
 	if !b.cluster.Alone() {
 		b.life.SetNotReady("this broker is catching up with the others")
-		// Leave reconciling to the sweeper, since other brokers may be declaring queues.
+		// Leave reconciling to the periodic sweep, since other brokers may be declaring queues.
 		if err := b.awaitMirrors(ctx); err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 }
 
 // awaitTopology waits until the topology has a leader. If there is no majority after
-// leaderTimeout, it refuses clients while it waits.
+// leaderTimeout, the broker refuses clients for the rest of the wait.
 func (b *Broker) awaitTopology(ctx context.Context) error {
 	for refusing := false; ; {
 		brief, cancel := context.WithTimeout(ctx, leaderTimeout)
@@ -154,8 +154,8 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 	}
 }
 
-// awaitMirrors waits until the local copies have caught up with their leaders, skipping groups
-// without a majority. Otherwise clients would wait for bodies that are still being replicated.
+// awaitMirrors waits until the local copies have caught up with their leaders. Without this wait,
+// clients would wait for bodies that are still being replicated. It skips groups without a majority.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
 		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {
@@ -184,7 +184,7 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 	return nil
 }
 
-// idleTick is the tick interval of idle gateways. A short publish timeout lowers it.
+// idleTick is the tick interval of idle gateways. With a short publish timeout, they tick more often.
 const idleTick = time.Second
 
 // tickSoon requests an early tick of the gateways.
@@ -210,7 +210,7 @@ func (b *Broker) tickGateways() {
 			ticker.Next(raftgroup.TickInterval)
 			continue
 		case <-b.pause.Paused():
-			b.logger.Warn("the broker stood still, or lost all others at once: its deliveries wait until their leaders have been asked")
+			b.logger.Warn("the broker stood still, or lost contact with all other brokers at once: it holds back deliveries until it has checked them with the groups' leaders")
 		case <-b.life.Context().Done():
 			return
 		}

@@ -76,7 +76,7 @@ func TestDeadLettersKeepTheOrderOfRejectionsInTwoGroups(t *testing.T) {
 	even := receive(0)
 	q := b.Metadata().Queue("/", "q")
 	cluster.Eventually("the queue to move", func() bool {
-		_, _ = b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses.
+		_, _ = b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses; Eventually retries.
 		return b.Metadata().Queue("/", "q").Group != q.Group
 	})
 	for i, odd := range receive(1) {
@@ -141,7 +141,7 @@ func (l *moveLoad) runPublisher(ch *amqp091.Channel, name string) {
 		}
 		if n%20 == 0 {
 			if ok, err := confirm.WaitContext(l.test.Context()); !ok || err != nil {
-				l.problem("%s/%d: confirmed %v, error %v; want a confirm", name, n, ok, err)
+				l.problem("message %s/%d has acked=%v (error %v), want an ack", name, n, ok, err)
 			}
 		}
 		if took := time.Since(began); took > bt.Timeout/2 {
@@ -168,7 +168,7 @@ func (l *moveLoad) runConsumer(ch *amqp091.Channel) {
 		publisher, number, _ := strings.Cut(string(d.Body), "/")
 		n, _ := strconv.Atoi(number)
 		if n <= last[publisher] || d.Redelivered {
-			l.problem(bt.BrokenPromise+"%s arrived after %d, redelivered %v; want publish order and no redelivery", d.Body, last[publisher], d.Redelivered)
+			l.problem(bt.BrokenPromise+"message %s arrived after its publisher's message %d (redelivered: %v); want publish order and no redelivery", d.Body, last[publisher], d.Redelivered)
 		}
 		last[publisher] = n
 		l.mu.Lock()
@@ -227,7 +227,7 @@ func TestQueueRelocatesUnderLoad(t *testing.T) {
 	for _, p := range l.problems {
 		t.Error(p)
 	}
-	t.Logf("%d messages, %v", len(l.got), l.published)
+	t.Logf("%d messages were delivered; publishes by publisher: %v", len(l.got), l.published)
 }
 
 func TestQueueTotalsSurviveLeaderChangeAndRelocation(t *testing.T) {
@@ -237,7 +237,7 @@ func TestQueueTotalsSurviveLeaderChangeAndRelocation(t *testing.T) {
 	bt.Must(t, err)
 	shows := func(name string, want uint64) {
 		t.Helper()
-		c.Eventually(fmt.Sprintf("%d publishes, deliveries and acks at %s", want, name), func() bool {
+		c.Eventually(fmt.Sprintf("totals of %d for publishes, deliveries and acks on broker %s", want, name), func() bool {
 			q, _, err := c.Brokers[name].Source().Queue("/", "q")
 			return err == nil && !q.Stale && q.Ready+q.Unacked == 0 && q.Publish == want && q.Deliver == want && q.Ack == want
 		})
@@ -254,7 +254,7 @@ func TestQueueTotalsSurviveLeaderChangeAndRelocation(t *testing.T) {
 			shows(name, total)
 			for _, q := range admin.Source(c.Brokers[name].Source()).LedQueues() {
 				if !q.Stale && max(q.Publish, q.Deliver, q.Ack) > 1 {
-					t.Errorf("the metrics of %s count %+v, want nothing from former leaders", name, q.Counters)
+					t.Errorf("the metrics of broker %s have the counters %+v, want no counts from former leaders", name, q.Counters)
 				}
 			}
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// An admitted broker never starts. Other brokers can still be removed. The last remaining broker
-// has all data when it restarts with its old flags.
+// A broker is admitted to the cluster but never starts. Other brokers can still be removed. The last
+// remaining broker has all data when it restarts with its old flags.
 func TestClusterShrinksToOneDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
@@ -49,7 +49,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 			if err := source.Remove(t.Context(), "b2"); err != nil {
 				t.Fatal(err)
 			}
-			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin, because this state is brief.
+			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin, because b2 is removed but still voting only briefly.
 				runtime.Gosched()
 			}
 			c.cut("b1")
@@ -82,8 +82,8 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 	}
 }
 
-// Brokers stop after persisting that a group's copy has moved, but before dropping their own
-// copies.
+// The brokers stop after they have persisted the new placement of a group's copies, but before they
+// have dropped their own copies.
 func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)

@@ -39,7 +39,7 @@ func (c *catchupTest) loseData() <-chan error {
 }
 
 // approve admits the mirror as an operator would. It retries, because the request is refused during
-// an election, which can happen on a busy machine.
+// an election, and a busy machine can cause an election at any time.
 func (c *catchupTest) approve(started <-chan error) {
 	c.T.Helper()
 	c.Eventually("the replacement to be admitted", func() bool {
@@ -68,7 +68,7 @@ func (c *catchupTest) replace(started <-chan error) {
 	}
 }
 
-// votes checks that the mirror votes, by making a commit depend on it.
+// votes checks that the mirror is a voter: it stops the third broker, so that a commit needs the mirror.
 func (c *catchupTest) votes() {
 	c.T.Helper()
 	c.Stop(c.third)
@@ -139,7 +139,7 @@ func TestReplacementAdoptsCopyAndGroupCounts(t *testing.T) {
 	started := c.loseData()
 	c.approve(started)
 	if m := c.Brokers[c.away].Layout(); m.Copies() != 5 || m.Groups() != 2 {
-		t.Errorf("%d copies, %d groups; want 5 and 2", m.Copies(), m.Groups())
+		t.Errorf("the replacement's layout has %d copies and %d groups, want 5 and 2", m.Copies(), m.Groups())
 	}
 	// The replacement restarts with its original flags, which are now ignored.
 	c.Stop(c.away)

@@ -56,7 +56,7 @@ func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 				last = bt.Next(t, work)
 			}
 			bt.Must(t, last.Nack(true, false))
-			bt.Must(t, c.Qos(1, 0, false)) // The answer shows that the nack was read.
+			bt.Must(t, c.Qos(1, 0, false)) // The reply to basic.qos shows that the broker has read the nack.
 			ctx, cancel := context.WithTimeout(context.Background(), grace)
 			defer cancel()
 			if err := b.Stop(ctx); err != nil && grace > 0 {
@@ -74,7 +74,7 @@ func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 				found := bodies(c, fmt.Sprint("dead", i))
 				maps.Copy(found, left)
 				if len(found) != n {
-					t.Errorf(bt.BrokenPromise+"want %d messages for dead%d, found %d", n, i, len(found))
+					t.Errorf(bt.BrokenPromise+"want %d messages in queue dead%d and the source queue together, found %d", n, i, len(found))
 				}
 			}
 		})
@@ -154,8 +154,8 @@ func TestProducersAreRememberedOverARestart(t *testing.T) {
 	}
 }
 
-// A checkpoint ends at a fixed entry. It must not include entries that are applied before it is
-// written, or a restart would apply them twice.
+// A checkpoint ends at a fixed entry. Later entries may be applied before the checkpoint is written.
+// The checkpoint must not include them, or a restart would apply them twice.
 func TestTopologySnapshotExcludesLaterEntries(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -183,7 +183,7 @@ func TestTopologySnapshotExcludesLaterEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, there := state.Vhost("later"); there || state.Applied() != before {
-		t.Errorf("the checkpoint is at %d, want %d; has the later vhost: %v, want false", state.Applied(), before, there)
+		t.Errorf("the checkpoint is at index %d, want %d; it has the later vhost: %v, want false", state.Applied(), before, there)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestLogFreesTopologyEntriesBelowCheckpoint(t *testing.T) {
 	b.CheckpointNow()
 	bt.Eventually(t, "the entries below the checkpoint to be freed", freed)
 	bt.Must(t, b.Stop(t.Context()))
-	// A restart finds the entries that were not compacted yet.
+	// After a restart, the log finds the freed entries again if they were not compacted yet.
 	b = bt.StartIn(t, data)
 	bt.Eventually(t, "the entries to be freed again after the restart", freed)
 }

@@ -47,8 +47,8 @@ func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *
 	return server
 }
 
-// stopHTTP deletes the access file before another program can take the port. REQUIRES: the data
-// directory is still locked.
+// stopHTTP stops the HTTP server. It deletes the access file first, because the file names a port
+// that another program may take afterwards. REQUIRES: the data directory is still locked.
 func (b *Broker) stopHTTP(ctx context.Context) error {
 	if err := localaccess.Remove(b.config.Data); err != nil {
 		b.logger.Warn("the file for rabbitmqctl can't be deleted", "err", err)

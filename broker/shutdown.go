@@ -24,7 +24,8 @@ func (b *Broker) Stop(ctx context.Context) error {
 	return b.stopError
 }
 
-// stop ends the parts in the reverse order of start. After a failed start, the later parts are nil.
+// stop stops the parts in the reverse of their start order. After a failed start, the parts that were
+// not created yet are nil.
 func (b *Broker) stop(ctx context.Context) error {
 	served := b.life.Ready()
 	b.life.SetNotReady("the broker stops")
@@ -66,7 +67,7 @@ func (b *Broker) stop(ctx context.Context) error {
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
 // stopOrderly transfers leadership, closes the connections, and waits until their submissions are
-// committed. served is true if the broker was serving clients.
+// committed. The argument "served" is true if the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)
@@ -89,8 +90,8 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 }
 
 // stopFailed stops a broker whose log has failed. The broker's groups receive nothing more, not
-// even changes of leader. So stopFailed fails all pending requests and disconnects clients at once,
-// to let them fail over.
+// even changes of leader. So stopFailed fails all pending requests and disconnects the clients at
+// once, so that the clients can fail over.
 func (b *Broker) stopFailed(ctx context.Context) {
 	if b.server != nil {
 		b.server.CloseAll(stopReason)
@@ -134,8 +135,9 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 	}
 }
 
-// removeRecipients tells each group that has a majority that this broker's clients hold no
-// deliveries. In other groups, messages that the clients may have held are marked as redelivered.
+// removeRecipients reports to the groups that this broker's clients hold no deliveries. A group
+// without a majority can't record the report. It will mark the messages that the clients may have
+// held as redelivered.
 func (b *Broker) removeRecipients(ctx context.Context) {
 	for id, w := range b.gateways.All() {
 		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {

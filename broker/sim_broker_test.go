@@ -26,28 +26,28 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simBroker is a broker with its data, which outlives its processes.
+// simBroker is a broker and its data. It outlives each run of the broker (see simProcess).
 type simBroker struct {
 	s           *simulation
 	name        string
 	incarnation int
 	data        string // directory for the files of incoming checkpoints
-	// directories are created in advance, for each time that the broker starts without data. Creating
-	// them during a run would sometimes crash the test: Go's runtime fails if a system call in a bubble
-	// has to wait for the processor.
+	// directories holds one empty directory for each time that the broker starts without data. They
+	// are created in advance, because creating them during a run would sometimes crash the test: Go's
+	// runtime fails if a system call in a synctest bubble has to wait for the processor.
 	directories []string
 	disk        *simDisk
 	members     *topology.Members // the members known to its last process; nil before format level 1
-	// founder is true for an initial member. joins is true for a broker that joins the running
-	// cluster, and asks is true while its join request is pending.
+	// founder is true for an initial member. The field "joins" is true for a broker that joins the
+	// running cluster, and "asks" is true while its join request is pending.
 	founder, joins, asks bool
 	promises             *cluster.Promises
 	process              *simProcess // nil while it is down
 	// upgraded is true if the broker reads newer formats than the previous release.
 	upgraded bool
-	// disturbed is when this broker was last lost, paused or cut off. Such an event lets other brokers
-	// reassign its deliveries. bumpy is when a link last lost a message. Such a loss must be harmless
-	// unless the leader changes.
+	// The field "disturbed" is when this broker was last lost, paused or cut off. Such an event lets
+	// other brokers reassign its deliveries. The field "bumpy" is when a link last lost a message.
+	// Such a loss must be harmless unless the leader changes.
 	disturbed, bumpy time.Duration
 }
 
@@ -73,8 +73,8 @@ type simProcess struct {
 	since, went                   time.Duration // start and end of the process's last pause
 	confirmed, delivered          time.Duration // when its clients last got a confirm and a delivery
 	stalled                       []func()      // events deferred until the pause ends
-	unsent                        []func()      // sends deferred until the pause ends; they run before stalled
-	// files are the checkpoints that are being written.
+	unsent                        []func()      // sends deferred until the pause ends; they run before the deferred events
+	// files has an entry for each checkpoint that is being written.
 	files map[chan error]struct{}
 }
 
@@ -283,7 +283,8 @@ type simClusterLog struct {
 
 func (l simClusterLog) Pending() (time.Time, time.Duration, bool) { return l.disk.pending() }
 
-// newTimer makes a timer that calls wake as an event.
+// newTimer returns a function that sets a timer. When the timer fires, it calls wake as a simulation
+// event.
 func (p *simProcess) newTimer(wake func()) func(time.Duration) bool {
 	sets := 0
 	return func(d time.Duration) bool {
@@ -310,10 +311,10 @@ func (p *simProcess) handle(do func()) {
 	}
 }
 
-// later runs do on this process after d.
+// later runs the function "do" on this process after the delay d.
 func (p *simProcess) later(d time.Duration, do func()) { p.s.after(d, func() { p.handle(do) }) }
 
-// every runs do repeatedly, at intervals of d.
+// every runs the function "do" repeatedly, at intervals of d.
 func (p *simProcess) every(d time.Duration, do func()) {
 	var again func()
 	again = func() {

@@ -26,7 +26,7 @@ type simChannel struct {
 	unacked   int
 	drains    bool
 	closed    bool
-	order     map[string]uint64 // the last number seen, by consumer, queue and publisher
+	order     map[string]uint64 // the last message number seen, by consumer, queue and publisher
 	// first maps a consumer's id to the id that it had before its queue moved.
 	first map[queue.ConsumerID]queue.ConsumerID
 }
@@ -39,7 +39,8 @@ type simDelivery struct {
 	round uint32
 }
 
-// ownership does the check that a connection's writer does before it writes a delivery.
+// ownership checks whether a delivery still belongs to the client, as a connection's writer does
+// before it writes the delivery.
 func (ch *simChannel) ownership(d *simDelivery) gateway.Ownership {
 	now := ch.p.broker.pause.Epoch()
 	if d.round == now {
@@ -65,7 +66,7 @@ type simConsumer struct {
 	onAttached                  func()
 	former                      []queue.ConsumerID // the consumer's ids in groups that it has not left yet
 	group                       entry.GroupID
-	attached, leaves, cancelled bool // leaves is true once a cancel was requested
+	attached, leaves, cancelled bool // the field "leaves" is true once a cancel was requested
 	follows                     bool // the consumer is following its queue to the next group
 }
 
@@ -181,10 +182,10 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 		if !slices.ContainsFunc(ch.consumers, func(c *simConsumer) bool {
 			return !c.cancelled && (c.ID == d.Consumer && (c.attached || c.follows) || slices.Contains(c.former, d.Consumer))
 		}) {
-			s.fatalf("%s gets %d/%d for consumer %d, which is not its consumer", ch, d.Queue, d.Message, d.Consumer)
+			s.fatalf("channel %s got message %d/%d for consumer %d, which is not one of the channel's consumers", ch, d.Queue, d.Message, d.Consumer)
 		}
 		_, term := ch.p.broker.gateways.Get(from).Known()
-		if round == ch.p.broker.pause.Epoch() { // Otherwise the delivery's ownership is checked.
+		if round == ch.p.broker.pause.Epoch() { // After a pause, the writer checks the delivery's ownership instead.
 			s.model.given(ch.p, from, &d, term)
 		}
 		ch.unwritten = append(ch.unwritten, simDelivery{d, from, term, round})
@@ -259,7 +260,7 @@ func (ch *simChannel) check(d simDelivery) {
 			if message.gone && (!message.settled || ch.disturbed(0) || len(message.holds) > 1) {
 				return // The message was purged, or also delivered to another consumer.
 			}
-			s.fatalf("%s can't read %d/%d %s in entry %d: %v", ch, d.Queue, d.Message, message.content, d.Ref.Index, err)
+			s.fatalf("channel %s can't read message %d/%d (body %s) in entry %d: %v", ch, d.Queue, d.Message, message.content, d.Ref.Index, err)
 		}
 	}
 	content, err := entry.ParseContent(payload[d.Ref.Offset : d.Ref.Offset+d.Ref.Size])

@@ -19,8 +19,8 @@ type simClient interface {
 	waits() string
 }
 
-// where returns a queue's home in this broker's topology. For a queue that the broker doesn't know
-// yet, it returns the group in which the queue was declared.
+// where returns the groups that hold a queue, according to this broker's topology. For a queue that
+// the broker doesn't know yet, it returns the group in which the queue was declared.
 func (p *simProcess) where(q entry.QueueID) topology.Home {
 	home := topology.Home{Group: p.s.declared[q]}
 	p.broker.metadata.View(func(s *topology.State) {
@@ -59,7 +59,8 @@ func (p *simProcess) knows(id entry.QueueID) (known bool) {
 	return known
 }
 
-// done makes clients consume the remaining messages, and describes any unfinished work.
+// done makes clients consume the remaining messages. It returns a description of unfinished work, or
+// "" if there is none.
 func (s *simulation) done() string {
 	for i, q := range s.queues {
 		p := s.brokers[i%len(s.brokers)].process

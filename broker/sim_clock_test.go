@@ -15,6 +15,7 @@ type simClock struct {
 	ahead int64
 	known bool
 	// asked is how often leaders read their wall clocks, minus how often the group's time jumped.
+	// Each reading can explain one jump.
 	asked int
 }
 
@@ -59,7 +60,7 @@ func (g *simModelGroup) passes(now int64) {
 			g.s.fatalf("group %d: the group's time jumped ahead by %v, which no wall clock explains", g.id, time.Duration(ahead-c.ahead))
 		}
 		c.ahead = ahead
-		c.asked-- // Other brokers that read their wall clocks may lead later, and jump too.
+		c.asked-- // Each other broker that read its wall clock may lead later and cause another jump.
 	default:
 		c.ahead = max(c.ahead, ahead)
 	}

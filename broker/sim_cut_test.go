@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// With one link cut, the clients of all brokers keep working, because a broker that reaches all
-// others becomes the leader.
+// With one link cut, the clients of all brokers keep working, because leadership moves to a broker
+// that still reaches all others.
 func TestOneCutLinkStopsNoClient(t *testing.T) {
 	for seed := range uint64(2) {
 		plan := simPlan{

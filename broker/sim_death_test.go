@@ -50,7 +50,7 @@ func (s *simulation) properties() []byte {
 	return []byte{amqp.FlagPriority >> 8, 0, byte(s.random.IntN(s.plan.priorities + 2))}
 }
 
-// isDead reports whether dead letters go to a queue.
+// isDead reports whether the given queue is the one that receives dead letters.
 func (s *simulation) isDead(id entry.QueueID) bool {
 	return s.plan.rejects > 0 && len(s.queues) == s.plan.queues && id == s.queues[len(s.queues)-1]
 }
@@ -84,12 +84,13 @@ func (ch *simChannel) reject(d simDelivery) bool {
 type simDeaths struct {
 	byContent map[string]*simDeath
 	events    int            // a counter that orders rejections, deaths and dead letters
-	reached   map[string]int // for each ordering, the position of the latest dead letter to arrive
+	reached   map[string]int // for each order of events, the position of the latest dead letter to arrive
 }
 
 // simDeath records how one message was dead-lettered.
 type simDeath struct {
-	// promised is true if all brokers gave deaths sequence numbers when the message was published.
+	// promised is true if all brokers were assigning sequence numbers to deaths when the message was
+	// published. Only then must its dead letter arrive exactly once and in order.
 	promised   bool
 	rejections []simTurn
 	turns      []simTurn // the positions that its dead letter must respect
@@ -104,8 +105,8 @@ type simTurn struct {
 	event int
 }
 
-// simRemovals names the order of all deaths other than rejections, across groups. A queue that is
-// being relocated keeps that order for up to simMovePatience.
+// simRemovals names the order of all deaths other than rejections, across groups. While a queue is
+// being relocated, a dead letter must respect that order for up to simMovePatience after its death.
 const (
 	simRemovals     = "the removals"
 	simMovePatience = 10 * time.Second
@@ -127,7 +128,8 @@ func (d *simDeaths) next() int {
 	return d.events
 }
 
-// numbersDeaths reports whether all serving brokers know that the format level is at least 2.
+// numbersDeaths reports whether all serving brokers assign sequence numbers to deaths. A broker does
+// so once it knows that the format level is at least 2.
 func (s *simulation) numbersDeaths() (all bool) {
 	for _, b := range s.brokers {
 		if p := b.process; p != nil && p.broker.deadLetters.IsTopologyReady() {
@@ -160,8 +162,8 @@ func (m *simModel) die(q *simQueue, op *queue.Op) {
 	}
 }
 
-// deadLetter reports whether a dead letter has to be enqueued. It expects one for each message, in the
-// order of the deaths and of each channel's rejections.
+// deadLetter reports whether a dead letter has to be enqueued. It expects one dead letter for each
+// message, in the order of the deaths and of each channel's rejections.
 func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	death := m.deaths.of(content)
 	if op.Death.Sequence > 0 {
@@ -192,7 +194,7 @@ func (m *simModel) acked(d simDelivery) {
 }
 
 // held returns the model's message for a delivery. If the delivering group has dropped the queue,
-// the message has since gone to another channel.
+// the message has since gone to another channel, and held returns an empty placeholder.
 func (m *simModel) held(d simDelivery) *simMessage {
 	if q := m.queues[d.place()]; q != nil {
 		return q.messages[d.Message]
@@ -201,8 +203,8 @@ func (m *simModel) held(d simDelivery) *simMessage {
 }
 
 // died reports whether a settled message was rejected, expired, or dropped by the length limit, and
-// checks that its dead letter has arrived. The limit explains a death only if at least that many
-// messages came later.
+// checks that its dead letter has arrived. A length limit of n explains a death only if at least n
+// messages were enqueued after the message.
 func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	s := m.s
 	if message.acked || message.at.queue != s.queues[0] {

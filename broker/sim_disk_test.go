@@ -33,8 +33,8 @@ type simLog struct {
 	state   *replicate.HardState
 	// checkpoint is the state machine at the floor.
 	checkpoint []byte
-	// bodies holds the entries at or below the floor. refilled holds the entries that wait for their
-	// checkpoint.
+	// bodies holds the entries at or below the floor. The map "refilled" holds the entries of an
+	// incoming checkpoint until that checkpoint is installed.
 	bodies, refilled map[uint64]replicate.Entry
 	// released holds the entries that no message needs. A restart clears it.
 	released map[uint64]bool
@@ -44,8 +44,8 @@ type simAppend struct {
 	group   entry.GroupID
 	entries []replicate.Entry
 	state   *replicate.HardState
-	// refill is true if the entries belong to an incoming checkpoint. waits is true if a background
-	// goroutine waits for the append, and so must be notified of a crash.
+	// refill is true if the entries belong to an incoming checkpoint. The field "waits" is true if a
+	// background goroutine waits for the append, and so must be notified of a crash.
 	refill, waits bool
 	done          func(error)
 	since         time.Duration
@@ -126,7 +126,7 @@ func (l *simLog) take(entries []replicate.Entry, refill bool) {
 func (l *simLog) put(entries []replicate.Entry) {
 	for _, e := range entries {
 		if e.Index <= l.floor.Index || e.Index > l.floor.Index+uint64(len(l.entries))+1 {
-			panic(fmt.Sprintf("append of entry %d/%d to a log of %v and %d entries", e.Term, e.Index, l.floor, len(l.entries)))
+			panic(fmt.Sprintf("can't append the entry with term %d and index %d to a log that has floor %v and %d entries", e.Term, e.Index, l.floor, len(l.entries)))
 		}
 		l.entries = append(l.entries[:e.Index-l.floor.Index-1], e)
 	}

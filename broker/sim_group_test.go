@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// simModelGroup is the model of a queue group. It records each entry from the first broker that
-// applies it.
+// simModelGroup is the model of a queue group. It records each entry when the first broker applies
+// that entry.
 type simModelGroup struct {
 	s        *simulation
 	model    *simModel
@@ -43,7 +43,7 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 		g.s.fatalf("%s applies entry %d before any broker has applied entry %d", p.of.name, index, len(g.log)+1)
 	case index <= uint64(len(g.log)):
 		if was := g.log[index-1]; was.term != r.term || was.hash != r.hash {
-			g.s.fatalf("%s applies entry %d/%d %x, but %s applied %d/%d %x; want the same entry", p.of.name, term, index, r.hash, was.by, was.term, index, was.hash)
+			g.s.fatalf("broker %s applies entry %d/%d (term/index) with hash %x, but broker %s applied entry %d/%d with hash %x; want the same entry", p.of.name, term, index, r.hash, was.by, was.term, index, was.hash)
 		}
 		return
 	}

@@ -43,7 +43,7 @@ func countActive(m *topology.Members) (n int) {
 	return n
 }
 
-// removed ends a process after it learns of its broker's removal.
+// removed ends the broker's process after the process has learned that the broker was removed.
 func (b *simBroker) removed() {
 	b.s.tell("%s was removed", b.name)
 	b.end()

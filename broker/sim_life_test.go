@@ -78,7 +78,8 @@ func (b *simBroker) upgrade() {
 	}
 }
 
-// asReleased rewrites a message for another broker in the format of the previous release.
+// asReleased rewrites an outgoing message in the format of the previous release, unless this broker
+// was upgraded.
 func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 	if b.upgraded || c != backbone.Gateway || payload[0] != gateway.ToGateway || payload[2] != byte(gateway.MsgApplied) {
 		return payload
@@ -141,7 +142,7 @@ func (b *simBroker) end() {
 	for _, other := range s.brokers {
 		q := other.process
 		if q == nil || s.network.cut[[2]string{b.name, other.name}] {
-			continue // That broker detects the exit by a timeout.
+			continue // The other broker is down, or detects the exit only by a timeout.
 		}
 		q.loses(p)
 	}
@@ -183,7 +184,7 @@ func (p *simProcess) resume(d time.Duration) {
 	for _, send := range unsent {
 		send()
 	}
-	// The pause doesn't count as silence of the peers.
+	// The time of the pause must not count as time in which the peers were silent.
 	for name := range p.last {
 		p.last[name] += d
 	}
@@ -251,7 +252,7 @@ func (p *simProcess) leave() {
 	}
 }
 
-// heal brings a broker back.
+// heal ends a broker's disk faults and its pause, and restarts the broker if it is down.
 func (b *simBroker) heal() {
 	b.disk.stalled = 0
 	if p := b.process; p != nil {

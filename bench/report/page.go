@@ -126,7 +126,7 @@ func (c Comparison) latencies(of func(Report) Latency) []series {
 	return all
 }
 
-// course returns a rate over time, for each broker's first round.
+// course returns one series for each broker: a rate over time, taken from the first round.
 func (c Comparison) course(of func(Moment) float64) []series {
 	var all []series
 	for i, reports := range c.Reports {

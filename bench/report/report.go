@@ -17,15 +17,15 @@ import (
 type Latency struct {
 	Count         int64
 	P50, P99, Max time.Duration
-	// Curve is the latency at each of Percentiles, in their order; nil when
-	// there were no samples.
+	// Curve holds the latency at each point of Percentiles, in the same order. It is nil if there
+	// were no samples.
 	Curve []time.Duration
 }
 
 // Percentiles lists the points of Latency.Curve.
 var Percentiles = []float64{0, 10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 100}
 
-// Summarize reads a histogram of microseconds.
+// Summarize returns the summary of a histogram whose values are in microseconds.
 func Summarize(h *hdrhistogram.Histogram) Latency {
 	at := func(q float64) time.Duration { return time.Duration(h.ValueAtQuantile(q)) * time.Microsecond }
 	l := Latency{
@@ -57,8 +57,8 @@ type Report struct {
 	Measured            time.Duration
 	Confirmed, Consumed uint64
 	Copies              int
-	// Filled and Drained are how long a backlog took to publish and to consume;
-	// zero if both happened at the same time.
+	// Filled is how long it took to publish a backlog, and Drained is how long it took to consume it.
+	// Both are zero if the run published and consumed at the same time.
 	Filled, Drained time.Duration
 	// Confirm is the time from a publish to its confirm. EndToEnd is the time to its delivery.
 	Confirm, EndToEnd Latency
@@ -70,8 +70,9 @@ type Report struct {
 	RSS, PeakRSS int64
 	// RestedRSS is the brokers' memory after a rest without clients, or 0 if not measured.
 	RestedRSS int64
-	// These are set only in idle scenarios. Connections and Queues count the unused connections and
-	// queues. Alone is the brokers' usage without them, and Connected is the usage with them.
+	// The next four fields are set only in idle scenarios. Connections and Queues count the unused
+	// connections and queues. Alone is the brokers' resource usage without these connections and
+	// queues, and Connected is the usage with them.
 	Connections, Queues int
 	Alone, Connected    Idle
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1
@@ -85,8 +86,8 @@ type Report struct {
 	KilledAt, ConfirmGap, DeliveryGap time.Duration
 	// Course holds samples of the rates, in time order.
 	Course []Moment
-	// Total counts all messages sent, including the warm-up. Nacked and Redelivered cover the same
-	// messages.
+	// Total counts all messages sent, including the warm-up. Nacked and Redelivered also include the
+	// warm-up.
 	Total, Nacked, Redelivered uint64
 	// Problems describes each verification failure.
 	Problems []string

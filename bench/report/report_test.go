@@ -20,7 +20,7 @@ func TestComparisonPrintsMediansAndRatios(t *testing.T) {
 	}
 	for _, want := range []string{"msgs/s 800 200 4.00 (2.67–9.00)", "µs/msg"} {
 		if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), strings.Join(strings.Fields(want), " ")) {
-			t.Errorf("%q is not in\n%s", want, out.String())
+			t.Errorf("the output does not contain %q:\n%s", want, out.String())
 		}
 	}
 }
