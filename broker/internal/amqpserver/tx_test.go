@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// recordingGroup keeps the submissions that it takes.
+// recordingGroup records the submissions that it receives.
 type recordingGroup struct {
 	Group
 	taken []*gateway.Submission
@@ -19,7 +19,7 @@ type recordingGroup struct {
 func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.taken, s) }
 
 // Every transaction asks for a confirm. A transaction with acks is retried until a leader accepts
-// it. Otherwise the acked messages would be delivered again.
+// it, because the acked messages would be delivered again if it timed out.
 func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	g := &recordingGroup{}
 	c := &connection{server: newTestServer(nil, g)}
@@ -47,7 +47,7 @@ func TestLargeTransactionIsCommittedInParts(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(g.ops) > 0 {
-			t.Error("there were submissions before the commit")
+			t.Error("the group received submissions before the commit, want none")
 		}
 		c.write(t, amqp.AppendMethod(nil, 1, &amqp.TxCommit{}))
 		for m := range c.methods {

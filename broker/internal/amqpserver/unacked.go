@@ -24,8 +24,8 @@ type chunk struct {
 	entries [unackedChunk]unackedDelivery
 }
 
-// unacked maps a channel's delivery tags to its unacked deliveries. The writer adds
-// them, the reader takes them out.
+// unacked maps a channel's delivery tags to its unacked deliveries. The connection's writer
+// goroutine adds deliveries, and its reader goroutine removes them.
 //
 // Tags increase by one, so the map is a list of chunks indexed by tag/64. A chunk whose deliveries
 // are all settled is freed wherever it is in the list. One delivery that is never acked
@@ -41,7 +41,8 @@ type unacked struct {
 	}
 }
 
-// add assigns the next tag to a delivery made at time now, and keeps it until it is settled.
+// add assigns the next tag to a delivery made at time now, and keeps the delivery until it is
+// settled.
 func (u *unacked) add(from *channelQueue, message entry.MessageID, now int64) (tag uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -50,7 +51,7 @@ func (u *unacked) add(from *channelQueue, message entry.MessageID, now int64) (t
 	return u.mu.last
 }
 
-// skip gives out the next tag without remembering it, for a delivery without ack.
+// skip assigns the next tag to a delivery that needs no ack, and does not keep the delivery.
 func (u *unacked) skip() (tag uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -143,10 +144,10 @@ func (u *unacked) clear(c *chunk, word, bit uint64) {
 	u.mu.chunks, u.mu.base = u.mu.chunks[empty:], u.mu.base+uint64(empty)
 }
 
-// takeUpTo removes every delivery with a tag up to the given one, in order of the tags,
-// and calls fn with each. If there is no delivery with that tag it returns false and
-// removes nothing: the channel fails then, as in RabbitMQ. Tag 0 stands for all
-// deliveries, even none (AMQP 0-9-1, basic.ack).
+// takeUpTo removes every delivery with a tag up to the given one, in order of the tags, and calls
+// fn with each. If no delivery has the given tag, takeUpTo removes nothing and returns false. The
+// channel then fails, as in RabbitMQ. Tag 0 stands for all deliveries, and is valid even if there
+// are none (AMQP 0-9-1, basic.ack).
 func (u *unacked) takeUpTo(tag uint64, fn func(uint64, unackedDelivery)) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

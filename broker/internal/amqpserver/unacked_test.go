@@ -80,7 +80,7 @@ func takeUpTo(t *testing.T, seed uint64, u *unacked, model map[uint64]entry.Mess
 		delete(model, each)
 	})
 	if ok != (there || tag == 0) || !slices.Equal(got, want) {
-		t.Fatalf("seed %d: takeUpTo(%d) returned %v and took %v, want %v", seed, tag, ok, got, want)
+		t.Fatalf("seed %d: takeUpTo(%d) returned %v and took tags %v, want tags %v", seed, tag, ok, got, want)
 	}
 }
 

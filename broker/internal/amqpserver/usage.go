@@ -27,7 +27,7 @@ func (u *usage) add(of topology.LimitOf, connections, channels int) {
 	}
 }
 
-// limited is a connection's vhost and user with their limits.
+// limited holds a connection's vhost and user, and their limits.
 type limited struct {
 	vhost, user     topology.LimitOf
 	ofVhost, ofUser topology.Limits

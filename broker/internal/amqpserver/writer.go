@@ -25,9 +25,9 @@ var writeBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// writer is the second goroutine of a connection: it turns what is in the outbox into
-// frames and writes them. It reads message bodies, from disk if need be, so that the
-// groups' goroutines never do.
+// writer is the second goroutine of a connection: it encodes the contents of the outbox as frames
+// and writes them. It also reads the message bodies, from disk if necessary, so that the groups'
+// goroutines never have to read them.
 type writer struct {
 	conn    *connection
 	bodies  Bodies
@@ -37,10 +37,10 @@ type writer struct {
 	encoded []encoded // the deliveries in buffer
 	large   loadedBody
 
-	credited []*consumer // consumers whose written deliveries are not credited yet
+	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
 	// epoch is the pause detector's epoch when the writer last checked. Deliveries of an earlier
-	// epoch may be stale. stale lists the deliveries that are held back (see stale.go).
+	// epoch may be stale. The field "stale" lists the deliveries that are held back (see stale.go).
 	epoch uint32
 	stale []delivery
 
@@ -56,7 +56,8 @@ type encoded struct {
 	from, to int
 }
 
-// newWriter makes a connection's writer. ctx ends its waits for other brokers.
+// newWriter creates a connection's writer. When ctx ends, the writer stops waiting for other
+// brokers.
 func newWriter(ctx context.Context, c *connection) *writer {
 	w := &writer{conn: c, slot: slots.Slot{Of: c.server.slots}}
 	w.bodies, w.sink = c.server.config.Bodies(ctx, &w.slot), amqp.NewSink(c.socket, &w.slot)
@@ -144,8 +145,8 @@ func (w *writer) writeSegments(out *outgoing) error {
 	return nil
 }
 
-// encode appends basic.deliver or basic.get-ok with its content. It skips deliveries of
-// closed channels, whose messages are requeued, and holds stale ones back.
+// encode appends basic.deliver or basic.get-ok with its content. It skips deliveries to closed
+// channels, because those messages are requeued. It holds back stale deliveries.
 func (w *writer) encode(d *delivery) error {
 	to := d.to
 	channel := to.channel
@@ -178,8 +179,8 @@ func (w *writer) encode(d *delivery) error {
 		return w.unreadable(d, err)
 	}
 	if len(content.Body) >= largeBody {
-		// A large body is written at once and can't be held back later, so check one last time.
-		// The buffer is empty, so flush only reads the epoch.
+		// A large body is written immediately and can't be held back later, so check one last time
+		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
 		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
 			return err
 		}
@@ -215,8 +216,8 @@ func (w *writer) encode(d *delivery) error {
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
-// message is skipped. Otherwise this broker's disk is damaged: unreadable logs the error, reports
-// it to the client and closes the connection, which requeues the message.
+// message is skipped. If the queue still exists, this broker's disk is damaged. Then unreadable logs
+// the error, reports it to the client and closes the connection, so that the message is requeued.
 func (w *writer) unreadable(d *delivery, err error) error {
 	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
 		q := d.to.queue
@@ -280,7 +281,7 @@ func (w *writer) flush() error {
 	return nil
 }
 
-// written counts a delivery that is in the socket, and settles it if it needs no ack.
+// written counts a delivery that was written to the socket, and settles it if it needs no ack.
 func (w *writer) written(e *encoded) {
 	d, to := e.delivery, e.delivery.to
 	if d.cancelOk {
@@ -313,9 +314,9 @@ func (w *writer) addCredit(to *consumer) {
 	}
 }
 
-// credit reports written deliveries to the groups. For a consumer with acks it waits until a
-// quarter of maxUnwritten has accumulated. For a no-ack consumer it reports at once, since that
-// settles the messages.
+// credit reports written deliveries to the groups. For a consumer with acks, it defers the report
+// until a quarter of maxUnwritten has accumulated. For a no-ack consumer it reports at once, because
+// the report settles the messages.
 func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil

@@ -31,7 +31,7 @@ const (
 type bodyMemory struct {
 	sharedWindow
 	awaited atomic.Int64 // writers that wait for room
-	watched atomic.Bool  // reclaim is scheduled
+	watched atomic.Bool  // whether a call of reclaim is scheduled
 	// writes lists the writers that have a reservation and are writing to their sockets. While a
 	// writer is listed, this mutex guards writer.large and writer.bodies.
 	writes struct {
@@ -40,7 +40,7 @@ type bodyMemory struct {
 	}
 }
 
-// loadedBody is a writer's part of bodyMemory.
+// loadedBody is one writer's share of bodyMemory.
 type loadedBody struct {
 	reserved int           // bytes counted in bodyMemory
 	bytes    []byte        // the body being written; nil once it is freed
@@ -80,8 +80,8 @@ func (w *writer) reloadBody(d *delivery) error {
 	return err
 }
 
-// reserveBody waits for room to load a large body, and counts it. Only the writer writes to the
-// socket, so reserveBody sends heartbeats while it waits.
+// reserveBody waits until there is room to load a large body, and counts the body in bodyMemory. No
+// other goroutine writes to the socket, so reserveBody must send the heartbeats while it waits.
 func (w *writer) reserveBody(size int) error {
 	c, memory := w.conn, &w.conn.server.held.bodies
 	count := func() {
@@ -161,7 +161,7 @@ func (m *bodyMemory) reclaim() {
 	}
 	defer m.watch()
 	if m.hasRoom() {
-		m.wakeNext() // The most recently woken writer may be blocked while it sends a heartbeat.
+		m.wakeNext() // Wake another writer: the last one woken may be blocked in sending a heartbeat.
 		return
 	}
 	m.writes.Lock()

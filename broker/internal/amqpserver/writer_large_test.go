@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// oneBody is the content of every message.
+// oneBody returns the same body for every message, and counts the reads.
 type oneBody struct {
 	namedBodies
 	body  []byte
@@ -28,7 +28,7 @@ func (b *oneBody) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 	return entry.Content{Properties: []byte{0, 0}, Body: b.body}, nil
 }
 
-// buffers is the size of the socket buffers, which fill even if the client doesn't read.
+// buffers is the size of the socket buffers. They accept data even if the client doesn't read.
 const buffers = 32 << 10
 
 // tcpPair returns both ends of a TCP connection.
@@ -114,7 +114,8 @@ func readBody(t *testing.T, from net.Conn) (body []byte) {
 }
 
 // Regression test: clients that didn't read their large messages used up the memory for bodies.
-// Other clients waited half a minute for each set of such clients to be disconnected.
+// Other clients had to wait until the broker disconnected the stalled clients, which took half a
+// minute each time the memory filled up.
 func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 	for name, c := range map[string]struct {
 		connect  socketPair
@@ -154,7 +155,7 @@ func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 				}
 			}
 			if n := s.held.bodies.bytes.Load(); n != 0 {
-				t.Errorf("%d bytes are still counted, want 0", n)
+				t.Errorf("%d bytes of large bodies are still reserved, want 0", n)
 			}
 		})
 	}

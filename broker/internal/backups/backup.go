@@ -19,7 +19,7 @@ import (
 )
 
 // replyQueues is the name prefix of the internal queues for direct reply-to. Clients don't declare
-// them, so they are not reported as left out.
+// these queues, so a backup does not count them among the queues that it leaves out.
 const replyQueues = "amq.rabbitmq.reply-to."
 
 // Backup writes a backup of the selection to w while the cluster keeps running. An error that
@@ -104,10 +104,11 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 	return groups, err
 }
 
-// captureInOrder captures the groups, taking a relocated queue's former group before its new one. A
-// message in transit between the two is then in at least one capture.
+// captureInOrder captures the backlogs of the groups. If a queue is being relocated, its former
+// group is captured before its new group. A message in transit between the two groups is then in at
+// least one capture.
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
-	left := make(map[entry.GroupID][]entry.GroupID) // destination group to former groups
+	left := make(map[entry.GroupID][]entry.GroupID) // maps a destination group to the former groups
 	s.Metadata.View(func(state *topology.State) {
 		for _, q := range state.Relocating() {
 			if q.Former != 0 {
@@ -162,7 +163,7 @@ func (s *Store) write(ctx context.Context, out *backup.Writer, backlogs []bodies
 				return fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
 			}
 		}
-		b.Close() // Release its log entries before writing the next group.
+		b.Close() // Release this backlog's log entries before writing the next group's backlog.
 	}
 	return nil
 }

@@ -40,11 +40,11 @@ type target struct {
 
 func (t targets) add(s *Store, of entry.QueueID, q *topology.Queue) {
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
-	// Require at least a majority: no publisher would resend these messages.
+	// Require at least a majority, because no publisher would resend these messages if they were lost.
 	t[of] = target{q.ID, q.Group, quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority)}
 }
 
-// enqueuer submits messages to their groups, in their order.
+// enqueuer submits messages to their groups, in the order of the backup.
 type enqueuer struct {
 	*restoration
 	context     context.Context
@@ -111,8 +111,8 @@ func (e *enqueuer) follow() error {
 	return nil
 }
 
-// add appends a message to the pending submissions of its queues' groups. Copies with the same
-// group and state share one op, so the content is stored once.
+// add appends a message to the pending submissions of its queues' groups. The message has one copy
+// per queue. Copies with the same group and state share one op, so the content is stored once.
 func (e *enqueuer) add(m *backup.Message) error {
 	content, err := entry.ParseContent(m.Content)
 	if err != nil {
@@ -122,14 +122,14 @@ func (e *enqueuer) add(m *backup.Message) error {
 		return fmt.Errorf("a message of %d bytes is above --max-message-size %d (too little memory lowers it: see serve --check)", len(content.Body), e.MaxMessageSize)
 	}
 	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
-		m.CutBCC() // A broker of release 0.2.0 would send the keys to consumers.
+		m.CutBCC() // A broker of release 0.2.0 would send the BCC routing keys to consumers.
 	}
 	priority := amqp.RawProperties(content.Properties).Priority()
 	for i := range m.Copies {
 		first := m.Copies[i]
 		to, wanted := e.targets[first.Queue]
 		if !wanted {
-			continue // The queue is not selected or was deleted during the backup, or this copy is done.
+			continue // The queue is not selected or was deleted during the backup, or this copy was already added.
 		}
 		queues := []entry.QueueID{to.id}
 		quorum := to.quorum
@@ -139,7 +139,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 			if other.Queue = first.Queue; wanted && also.group == to.group && other == first {
 				queues = append(queues, also.id)
 				quorum = e.stronger(quorum, also.quorum)
-				m.Copies[k].Queue = 0 // Mark the copy as done: no queue has id 0.
+				m.Copies[k].Queue = 0 // Mark the copy as added: no queue has id 0.
 			}
 		}
 		e.done.Messages += uint64(len(queues))

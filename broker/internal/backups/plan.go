@@ -24,8 +24,8 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
-	// dropsGuest is true if the default guest user will be deleted: the backup has no guest, but has
-	// another user that can manage users.
+	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
+	// has no guest, but has another user that can manage users.
 	dropsGuest bool
 	// existing maps queues of the backup to their existing counterparts.
 	existing map[*topology.Queue]*topology.Queue
@@ -86,8 +86,9 @@ func compare(wanted, now *topology.State, by string) *plan {
 	return p
 }
 
-// missing returns the wanted objects that don't exist now. For an object that exists but differs,
-// it records the text that conflict returns, unless it is empty. All other objects count as kept.
+// missing returns the wanted objects that don't exist now. If an object exists but differs, missing
+// calls the function "conflict" and records a non-empty result as a conflict. All other objects
+// count as kept.
 func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
 	index := topology.ByKey(now)
 	for _, one := range wanted {
@@ -134,9 +135,9 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 	}
 }
 
-// compareUsers plans users and permissions. It keeps the restoring user, because a new cluster
-// already has that user with a different hash. An unmodified default guest is replaced by the
-// backup's guest, if there is one.
+// compareUsers plans users and permissions. It leaves the user that runs the restore unchanged,
+// because a new cluster already has that user with a different password hash. An unmodified default
+// guest is replaced by the backup's guest, if there is one.
 func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	same := func(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
 	first := topology.New().User(topology.Guest)
@@ -156,7 +157,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 			p.conflict("user %q has a different password or different tags", u.Name)
 		}
 	}
-	// Create managers first. Otherwise guest might be the only manager and could not be demoted.
+	// First create the users that can manage users. If guest were the only such user, it could not
+	// be demoted.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
 	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
 	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
@@ -171,7 +173,7 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 const concurrency = 32
 
 // eachConcurrently calls f for each element of list and returns the first error. The constant
-// concurrency limits the parallel calls.
+// "concurrency" limits the number of parallel calls.
 func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

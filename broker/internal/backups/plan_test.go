@@ -36,7 +36,7 @@ func TestPlanRestoresUsers(t *testing.T) {
 		dropsGuest  bool
 		conflict    string
 	}{
-		{what: "only guest", by: "guest"},
+		{what: "guest is the only user", by: "guest"},
 		{what: "guest is no longer an administrator", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
 		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
 		{what: "the restoring user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},

@@ -19,20 +19,21 @@ import (
 type Options struct {
 	// Selected is the part of the backup to restore.
 	Selected topology.Selection
-	// Append allows restoring into non-empty queues, after their existing messages.
+	// Append allows restoring into non-empty queues. The restored messages follow the existing ones.
 	Append bool
 	// By is the user that runs the restore.
 	By string
 }
 
-// cleanTime is how long it may take to delete the queues of a restore that failed.
+// cleanTime bounds the time for deleting the queues that a failed restore has created.
 const cleanTime = time.Minute
 
-// Restore recreates a backup's objects and messages in this cluster, which may have any size.
-// Existing objects that match the backup are kept.
+// Restore recreates a backup's objects and messages in this cluster. The cluster may have any number
+// of brokers. Existing objects that match the backup are kept.
 //
-// Before it changes anything, it may return httpapi.ErrNotFound, httpapi.ErrRefused or an error of package backup.
-// Later errors wrap ErrStopped, and the queues that the restore created are deleted.
+// Before Restore changes anything, it may return httpapi.ErrNotFound, httpapi.ErrRefused or an error
+// of package backup. After a later error, Restore deletes the queues that it created, and wraps the
+// error in ErrStopped.
 func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done httpapi.Restored, err error) {
 	r, err := backup.NewReader(from)
 	if err != nil {
@@ -159,8 +160,9 @@ func (j *restoration) bind(ctx context.Context) error {
 	return err
 }
 
-// grantAccess creates users, permissions and rules, which lets clients in. If there are no permissions to
-// restore, the restoring user gets full access to the restored vhosts, as their creator would.
+// grantAccess creates users, permissions and rules, so that clients can connect. If there are no
+// permissions to restore, the user that runs the restore gets full access to the restored vhosts, as
+// if that user had created them.
 func (j *restoration) grantAccess(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for _, u := range j.plan.users {
@@ -221,7 +223,8 @@ const (
 	maxChangeBytes = 256 << 10
 )
 
-// add takes the result of a topology Append function called on c.ops, and flushes a full batch.
+// add takes the results of calling one of package topology's Append functions on c.ops. It flushes
+// the batch when the batch is full.
 func (c *changes) add(ops []byte, err error) {
 	if c.err != nil {
 		return

@@ -60,8 +60,8 @@ func (r *rules) ofUsers(c *changes) {
 	}
 }
 
-// ofVhosts adds the vhost limits and parameters. It runs after the queues are created, because
-// the number of queues may exceed a limit.
+// ofVhosts adds the vhost limits and parameters. It runs after the queues are created, because a
+// backup may hold more queues than its own limit allows.
 func (r *rules) ofVhosts(c *changes) {
 	for _, l := range r.limits {
 		if !l.of.User {

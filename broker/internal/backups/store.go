@@ -2,9 +2,9 @@
 // defines their format.
 //
 //	backup   1. capture all queue groups, each at one committed index   bodies.Source.Backlog
-//	         2. then the topology, so that no captured queue lacks its record
+//	         2. then capture the topology, so that it has a record of every captured queue
 //	         3. write the topology, and the groups' messages one after the other
-//	restore  1. read the topology, and compare it with the current one: plan
+//	restore  1. read the topology, and compare it with the current one to make a plan
 //	         2. declare vhosts, exchanges, queues and bindings
 //	         3. enqueue the messages, through the groups' gateways like any publish
 //	         4. create users and permissions last, so that clients see only complete data
@@ -12,9 +12,9 @@
 // The groups are captured at almost the same time. The entries that a capture refers to stay in the
 // log until they are read: see queuegroup.Capture.
 //
-// A backup does not include producers' sequence numbers. Each group tracks these for its own
-// queues, and a restored queue may land in another group. There, a publish that had reached only
-// some of its queues could be mistaken for a complete one.
+// A backup does not include producers' sequence numbers. Each group tracks these numbers for its own
+// queues, and a restored queue may be assigned to another group. With restored numbers, that group
+// could mistake a publish that had reached only some of its queues for a complete publish.
 package backups
 
 import (

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// answer gathers the pieces in which another broker answers a fetch or a request for a backlog.
-// Source.mu guards it until done is set.
+// answer collects the pieces of another broker's answer to a fetch or to a request for a backlog.
+// Source.mu guards it until the field "done" is set.
 type answer struct {
 	from    string
 	request *gateway.Message

@@ -34,9 +34,9 @@ const (
 	leaderTimeout = 15 * time.Second
 )
 
-// Backlog returns the current messages of a group's selected queues, including all that were
-// confirmed before the call. It reads the local copy if that has caught up. Otherwise it reads from
-// another broker. The group keeps running meanwhile.
+// Backlog returns the current messages of a group's selected queues, including all messages that
+// were confirmed before the call. It reads the local copy of the group if that copy has caught up,
+// and another broker's copy if not. The group keeps running meanwhile.
 func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection) (Backlog, error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
@@ -81,7 +81,7 @@ type localBacklog struct {
 	*queuegroup.Capture
 	source  *Source
 	id      entry.GroupID
-	next    queue.Backlogged // valid if more is true
+	next    queue.Backlogged // valid if the field "more" is true
 	more    bool
 	index   uint64 // log index of payload
 	payload []byte

@@ -3,15 +3,15 @@
 // A delivery has no body, only a reference: group, index of the log entry, offset and size.
 // A Reader looks for the body in this order:
 //
-//	this broker has a copy of the group         it has none
+//	if this broker has a copy of the group      if it has no copy
 //	1  the body that the leader sent with the delivery
 //	2  the entry that was read last             2  the bodies that were fetched ahead
 //	3  the group's recent entries, in memory    3  another broker that has a copy: a fetch
 //	4  an entry that other readers share
 //	5  the log, on disk
 //
-// At low delivery rates the leader includes bodies even for a broker that has a copy. If the local
-// copy has not applied a delivery's entry yet, the reader waits for it.
+// At low delivery rates the leader sends the bodies with the deliveries, even to a broker that has a
+// copy. If the local copy has not applied a delivery's entry yet, the reader waits until it has.
 //
 // A fetch (gateway.MsgFetch) requests several bodies at once, including those for the connection's
 // next deliveries. The answer comes in pieces (gateway.MsgFetched). The leader is asked first, then
@@ -20,7 +20,7 @@
 // A Backlog reads all messages of a group for a backup, in log order. If this broker has no copy,
 // it requests them piece by piece from another broker (gateway.MsgCopy).
 //
-// Package cluster creates the Source of a clustered broker and passes it the fetch messages. This
-// package reads from package queuegroup's groups. It gets the current leader and the included
-// bodies from package gateway.
+// Package cluster creates the Source of a clustered broker and passes the fetch messages to it. This
+// package reads from package queuegroup's groups. Package gateway provides the current leader and
+// the bodies that came with deliveries.
 package bodies

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxFetches limits a broker's concurrent outgoing fetches, and also its incoming ones. It
-	// bounds the memory that they take.
+	// maxFetches limits how many fetches a broker sends at a time, and also how many it serves at a
+	// time. This bounds the memory that fetches use.
 	maxFetches = 8
 	// maxFetchBytes bounds the total size of the bodies in one fetch. A single body may be larger.
 	maxFetchBytes = 1 << 20

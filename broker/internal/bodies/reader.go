@@ -19,7 +19,7 @@ import (
 const largeBuffer = 2 * raftgroup.MaxBatchBytes
 
 // smallBuffers and largeBuffers hold the buffers of idle readers. A large message is read several
-// times for a slow client, and without a pool that garbage would pile up.
+// times for a slow client. Without a pool, each read would leave a large buffer as garbage.
 var smallBuffers, largeBuffers sync.Pool
 
 func buffersFor(size int) *sync.Pool {
@@ -39,7 +39,8 @@ type Reader struct {
 	index   uint64 // log index of payload; 0 for none
 	payload []byte
 	buffer  []byte // the storage of payload, if this reader read it from the log
-	// upcoming lists the deliveries that will be read next. The field passed is the next one's index.
+	// upcoming lists the deliveries that will be read next. The field "passed" is the index of the
+	// next delivery in that list.
 	upcoming gateway.UpcomingBodies
 	passed   int
 	// fetched holds the bodies from the last fetch, and fetchedOf is their group.
@@ -167,7 +168,7 @@ func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	r.slot.ReleaseDuring(func() {
 		bodies, err = r.source.fetch(r.context, g, refs)
 		if errors.Is(err, log.ErrNotFound) && len(refs) > 1 {
-			refs = refs[:1] // The error doesn't say which message is gone.
+			refs = refs[:1] // The error doesn't say which message is gone, so fetch only the one needed now.
 			bodies, err = r.source.fetch(r.context, g, refs)
 		}
 	})

@@ -18,15 +18,16 @@ import (
 const (
 	// copyTimeout is how long a broker may take to send the next piece of a backlog.
 	copyTimeout = 30 * time.Second
-	// copyIdle is how long a backlog stays open for a silent broker. The reader sends keep-alives,
-	// because it may read other groups first.
+	// copyIdle is how long a backlog stays open if the broker that reads it sends nothing. That broker
+	// may read other groups first, so it sends keep-alives.
 	copyIdle          = 2 * time.Minute
 	keepAliveInterval = 20 * time.Second
 )
 
 var errBacklogClosed = errors.New("broker: the backlog was closed")
 
-// captureElsewhere asks the brokers that have a copy of a group, the leader first.
+// captureElsewhere requests a group's backlog from the brokers that have a copy of the group. It
+// asks the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
 	for attempt := range s.Peers.ReachableCopies(id) {
@@ -101,7 +102,7 @@ type servedKey struct {
 	call uint64
 }
 
-// served is a backlog that another broker reads.
+// served is a local backlog that another broker is reading.
 type served struct {
 	mu      sync.Mutex // held while a request is answered
 	backlog Backlog    // nil once it is closed
@@ -127,7 +128,8 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	}
 }
 
-// answerCopy opens a backlog on the first request, and sends its next messages on later ones.
+// answerCopy opens a backlog on the first request. On later requests it sends the backlog's next
+// messages.
 func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyRequest) error {
 	if r.Seq == 1 {
 		b, err := s.captureHere(s.Context, m.Group, r.Index, r.Selected)

@@ -11,13 +11,14 @@ import (
 const (
 	// sharedSlots is how many entries sharedEntries remembers.
 	sharedSlots = 1024
-	// maxSharedMessage is the size of the largest message whose entry is shared. With larger messages
-	// an entry has few readers, so sharing saves little.
+	// maxSharedMessage is the size of the largest message whose entry is shared. An entry with larger
+	// messages has few readers, so sharing it would save little.
 	maxSharedMessage = 64 << 10
 )
 
 // sharedEntries lets readers share the entries that they read from the log. An entry may hold
-// messages for thousands of connections, and otherwise each would read and keep the whole entry.
+// messages for thousands of connections. Without sharing, each connection would read and keep the
+// whole entry.
 //
 // The first reader of an entry uses its own buffer, so an entry that is read once makes no garbage.
 // The pointers are weak, so the table keeps no payload beyond the next garbage collection. Safe from
@@ -34,13 +35,13 @@ type sharedSlot struct {
 }
 
 type sharedEntry struct {
-	from    *queuegroup.Group // A broker may lose its copy of a group and get another one.
+	from    *queuegroup.Group // the copy to read from; a broker may lose its copy and get a new one
 	read    sync.Once
 	payload []byte // immutable; nil if the read failed
 }
 
-// payload returns an applied entry. It returns nil if the caller must read the entry itself: it is
-// the first to ask, or the read failed.
+// payload returns the payload of an applied entry. It returns nil if the caller must read the entry
+// itself, because the caller is the first to ask for it, or because the shared read failed.
 func (s *sharedEntries) payload(from *queuegroup.Group, index uint64) []byte {
 	e := s.find(from, index)
 	if e == nil {

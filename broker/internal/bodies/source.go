@@ -58,8 +58,8 @@ func New(config Config) *Source {
 	return s
 }
 
-// Reader returns a reader for one goroutine. The reader releases slot whenever it waits. ctx
-// cancels its waits for other brokers.
+// Reader returns a reader for one goroutine. The reader releases the given slot whenever it waits.
+// When ctx ends, the reader stops waiting for other brokers.
 func (s *Source) Reader(ctx context.Context, slot *slots.Slot) *Reader {
 	return &Reader{source: s, context: ctx, slot: slot}
 }

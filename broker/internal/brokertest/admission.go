@@ -23,7 +23,7 @@ func Admit(t testing.TB) {
 	}
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
-	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Clusters grow after their admission.
+	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // A cap is needed too: clusters grow after admission.
 	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)

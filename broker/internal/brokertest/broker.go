@@ -57,9 +57,9 @@ func StopBroker(t testing.TB, b *broker.Broker) {
 	}
 }
 
-// FreeAddress returns a loopback address that is reserved until the test ends, even while its
-// broker is stopped. As a lock against other tests and processes, it binds the UDP port with the
-// same number. Its ports are lower than both the ephemeral ports and package freeport's ports.
+// FreeAddress returns a loopback address that stays reserved until the test ends, even while the
+// broker that uses it is stopped. To keep other tests and processes away, FreeAddress binds the UDP
+// port with the same number. It picks ports below both the ephemeral ports and package freeport's.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	const lowest, count = 7000, 3000
@@ -79,8 +79,8 @@ func FreeAddress(t testing.TB) string {
 	return ""
 }
 
-// CrashCopy copies a running broker's data directory, as a kill would leave it. If the broker
-// renames a temporary file during the copy, the copy starts over.
+// CrashCopy copies a running broker's data directory, in the state that killing the broker would
+// leave. If the broker renames a temporary file during the copy, the copy starts over.
 func CrashCopy(t *testing.T, data string) string {
 	t.Helper()
 	for {

@@ -135,7 +135,7 @@ func (c Client) ExpectQueue(queue, bodies string) {
 	ExpectMessages(c.T, queue, got, strings.Fields(bodies))
 }
 
-// PublishConfirmed publishes to a queue and waits until it is confirmed.
+// PublishConfirmed publishes messages to a queue, and waits for the confirm of each message.
 func (c Client) PublishConfirmed(queue string, messages ...amqp091.Publishing) {
 	c.T.Helper()
 	Must(c.T, c.Confirm(false))

@@ -52,7 +52,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		c.Configs[name] = config
 	}
 	t.Cleanup(func() {
-		for _, name := range c.Names { // Otherwise the last brokers to stop would wait seconds for a leader.
+		for _, name := range c.Names { // Mark all as isolated, or the last to stop would wait seconds for a leader.
 			c.Isolated[name] = true
 		}
 		c.Stop(c.Running()...)
@@ -93,7 +93,8 @@ func (c *Cluster) Start(names ...string) {
 	})
 }
 
-// StartRetrying starts a broker, and restarts it if it discovers that it is a replacement.
+// StartRetrying starts a broker. If the broker discovers that it has lost its data, StartRetrying
+// starts it again, as a new member.
 func (c *Cluster) StartRetrying(ctx context.Context, config broker.Config) (*broker.Broker, error) {
 	b, err := c.Launch(ctx, config)
 	if errors.Is(err, broker.ErrNewcomer) {
@@ -102,8 +103,8 @@ func (c *Cluster) StartRetrying(ctx context.Context, config broker.Config) (*bro
 	return b, err
 }
 
-// Stop stops brokers as SIGTERM does, and waits. A cut-off broker gets a short timeout, since it
-// can't finish its pending work.
+// Stop stops brokers as SIGTERM does, and waits until they have stopped. An isolated broker gets a
+// short timeout, since it can't finish its pending work.
 func (c *Cluster) Stop(names ...string) {
 	c.T.Helper()
 	stopping := make(map[string]*broker.Broker)
@@ -126,7 +127,7 @@ func (c *Cluster) Stop(names ...string) {
 	})
 }
 
-// Each calls f for each name at the same time, and waits.
+// Each calls f for all names concurrently, and waits for the calls to return.
 func (c *Cluster) Each(names []string, f func(name string) error) {
 	c.T.Helper()
 	var wait sync.WaitGroup

@@ -19,13 +19,13 @@ const Timeout = 10 * time.Second
 // longTimeout is how long a test waits for something that may take several elections.
 const longTimeout = 5 * Timeout
 
-// BrokenPromise begins the text of every failure that means a lost, doubled or reordered message.
-// CI never retries a test that prints it.
+// BrokenPromise is the prefix of every failure message about a lost, duplicated or reordered
+// message. CI never retries a test that prints it.
 const BrokenPromise = "BROKEN PROMISE: "
 
-// Run runs a package's tests and returns the exit code. It fails if they leave a goroutine behind.
+// Run runs a package's tests and returns the exit code. The run fails if the tests leak a goroutine.
 func Run(m *testing.M) int {
-	debug.SetGCPercent(400) // The heap is small, so the default would collect all the time.
+	debug.SetGCPercent(400) // The heap is small, so with the default value the GC would run all the time.
 	code := m.Run()
 	if code != 0 || flag.Lookup("test.fuzz").Value.String() != "" { // The fuzzer keeps goroutines of its own.
 		return code

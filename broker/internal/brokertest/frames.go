@@ -21,7 +21,7 @@ func RawFrame(kind byte, channel uint16, payload []byte, end byte) []byte {
 // ReplyTo is the pseudo-queue that requesters consume from and set as their reply_to.
 const ReplyTo = "amq.rabbitmq.reply-to"
 
-// WantsReply makes a publish a request with direct reply-to.
+// WantsReply turns a publish into a request that uses direct reply-to.
 func WantsReply(_ *amqp.BasicPublish, p *amqp.Properties) { p.ReplyTo = ReplyTo }
 
 // Requester returns a client that consumes direct replies on channel 1.
@@ -66,15 +66,15 @@ func PublishFrames(count int, queue, body string) (frames []byte) {
 // when the broker stops reading.
 func ManyPublishes() []byte { return PublishFrames(1000, "q", strings.Repeat("x", 1000)) }
 
-// ExpectEOF expects the end of the stream, and no reset.
+// ExpectEOF checks that the stream ends cleanly, without a TCP reset.
 func ExpectEOF(c *Raw) {
 	c.T.Helper()
 	if f, err := c.Reader.Next(); !errors.Is(err, io.EOF) {
-		c.T.Fatalf("frame %+v, error %v, want the end of the stream", f, err)
+		c.T.Fatalf("got frame %+v and error %v, want the end of the stream", f, err)
 	}
 }
 
-// AckQuorum makes a declared queue durable, with an ack quorum.
+// AckQuorum returns an option that declares a queue as durable and sets its ack quorum.
 func AckQuorum(q any) func(*amqp.QueueDeclare) {
 	return func(m *amqp.QueueDeclare) {
 		DurableQueue(m)

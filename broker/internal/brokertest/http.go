@@ -79,7 +79,8 @@ func GroupOf(t testing.TB, b *broker.Broker, queue string) entry.GroupID {
 	return entry.GroupID(Queue(t, b, queue).Group)
 }
 
-// HasQueue reports whether a queue exists. Unlike a passive declare, it doesn't count as use.
+// HasQueue reports whether a queue exists. Unlike a passive declare, it doesn't count as a use of
+// the queue.
 func HasQueue(t testing.TB, b *broker.Broker, name string) bool {
 	code, _ := Try(t, b, Guest, "GET", "queues/%2f/"+url.PathEscape(name), "")
 	return code != http.StatusNotFound
@@ -152,7 +153,7 @@ func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 	return moved
 }
 
-// AwaitDeleted waits until a queue has left a broker's registry and groups.
+// AwaitDeleted waits until a queue has been deleted from a broker's registry and from its groups.
 func AwaitDeleted(t *testing.T, b *broker.Broker, name string) {
 	t.Helper()
 	Within(t, 2*Timeout, name+" to be deleted", func() bool { return !HasQueue(t, b, name) })

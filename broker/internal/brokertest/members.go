@@ -35,8 +35,8 @@ func (c *Cluster) Reaches(at, name string) bool {
 	return m.Running && !m.DataLost
 }
 
-// Group returns a group as the broker "at" sees it. The status omits a group while its loop is
-// busy, so Group waits until the group is listed.
+// Group returns a group as the broker "at" sees it. The status omits a group while the group's loop
+// is busy, so Group waits until the group is listed.
 func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
 	c.T.Helper()
 	c.Eventually(fmt.Sprintf("group %d to appear in the status of %s", id, at), func() bool {
@@ -99,8 +99,8 @@ func (c *Cluster) Post(at, action string, request any, want int) string {
 	return Decode[struct{ Reason string }](c.T, Request(c.T, c.Brokers[at], Guest, "POST", "cluster/"+action, string(body), want)).Reason
 }
 
-// AwaitCopies waits until each queue group has the given number of copies, on the brokers that the
-// topology names.
+// AwaitCopies waits until each queue group has the given number of copies, and these copies are on
+// the brokers that the topology assigns to the group.
 func (c *Cluster) AwaitCopies(copies int) {
 	c.T.Helper()
 	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
@@ -127,7 +127,7 @@ func (c *Cluster) IsRemoved(name, at string) bool {
 	return c.Member(at, name).State == ""
 }
 
-// Remove removes a broker through b1, and waits until the removed broker has stopped.
+// Remove asks b1 to remove a broker, and waits until the removed broker has stopped.
 func (c *Cluster) Remove(name string) {
 	c.T.Helper()
 	c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)

@@ -92,7 +92,7 @@ func ExpiresAfter(milliseconds int32) amqp091.Table { return amqp091.Table{"x-ex
 // SingleActive holds the arguments of a queue with a single active consumer.
 var SingleActive = amqp091.Table{"x-single-active-consumer": true}
 
-// ExpectRange expects messages first…last-1 in order, acks them, and returns the last.
+// ExpectRange expects the messages first…last-1 in order, acks them, and returns the final delivery.
 func ExpectRange(t *testing.T, deliveries <-chan amqp091.Delivery, first, last int) (d amqp091.Delivery) {
 	t.Helper()
 	for i := first; i < last; i++ {

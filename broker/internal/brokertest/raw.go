@@ -48,7 +48,7 @@ type RawOptions struct {
 	Heartbeat             uint16
 }
 
-// Login goes through the handshake up to tune-ok.
+// Login performs the handshake up to and including connection.start-ok.
 func (c *Raw) Login(o RawOptions) {
 	c.T.Helper()
 	c.Write([]byte(amqp.ProtocolHeader))
@@ -65,8 +65,8 @@ func (c *Raw) Login(o RawOptions) {
 	})
 }
 
-// OpenRaw returns a client with an open connection. It announces all capabilities unless o says
-// otherwise.
+// OpenRaw returns a client with an open connection. The client announces all capabilities unless
+// o.Capabilities is set.
 func OpenRaw(t testing.TB, address string, o RawOptions) *Raw {
 	t.Helper()
 	c := DialRaw(t, address)
@@ -165,7 +165,7 @@ func (c *Raw) Method() (uint16, amqp.Method) {
 	c.T.Helper()
 	f := c.Frame()
 	if f.Type != amqp.FrameMethod {
-		c.T.Fatalf("frame of type %d, want a method", f.Type)
+		c.T.Fatalf("got a frame of type %d, want a method", f.Type)
 	}
 	m, err := amqp.ParseMethod(f.Payload)
 	if err != nil {
@@ -200,7 +200,7 @@ func (c *Raw) Content() (amqp.Properties, string) {
 	c.T.Helper()
 	f := c.Frame()
 	if f.Type != amqp.FrameHeader {
-		c.T.Fatalf("frame of type %d, want a content header", f.Type)
+		c.T.Fatalf("got a frame of type %d, want a content header", f.Type)
 	}
 	_, size, raw, err := amqp.ParseHeader(f.Payload)
 	if err != nil {
@@ -214,7 +214,7 @@ func (c *Raw) Content() (amqp.Properties, string) {
 	for uint64(len(body)) < size {
 		f := c.Frame()
 		if f.Type != amqp.FrameBody {
-			c.T.Fatalf("frame of type %d, want a body", f.Type)
+			c.T.Fatalf("got a frame of type %d, want a body", f.Type)
 		}
 		body = append(body, f.Payload...)
 	}
@@ -306,14 +306,14 @@ func (c *Raw) Declare(queue string, change ...func(*amqp.QueueDeclare)) {
 // DurableQueue makes a declared queue durable, and therefore replicated.
 func DurableQueue(m *amqp.QueueDeclare) { m.Exclusive, m.Durable = false, true }
 
-// progressConn times out when it makes no progress for the duration of Timeout. An overall
-// deadline would fail on a busy machine.
+// progressConn is a connection that times out when it makes no progress for the duration in its
+// field Timeout. An overall deadline would expire too early on a busy machine.
 type progressConn struct {
 	net.Conn
 	Timeout time.Duration // 0 means no timeout
 }
 
-// progressPiece is the size of one write. Any machine can transfer it in a second.
+// progressPiece is the size of one write. Any machine can transfer that many bytes in a second.
 const progressPiece = 64 << 10
 
 func (c *progressConn) Read(b []byte) (int, error) {
@@ -339,12 +339,12 @@ func (c *progressConn) Write(b []byte) (n int, err error) {
 func (c *Raw) ExpectAck(tag uint64) {
 	c.T.Helper()
 	if m := Receive[*amqp.BasicAck](c, 1); m.DeliveryTag != tag || m.Multiple {
-		c.T.Fatalf("got %+v, want the ack of %d", m, tag)
+		c.T.Fatalf("got %+v, want an ack of tag %d alone", m, tag)
 	}
 }
 
-// ExpectAcks receives the confirms from first to last, single or multiple. Confirms for different queues
-// may arrive in any order.
+// ExpectAcks receives the confirms for the tags from first to last. One ack may cover several tags.
+// Confirms for different queues may arrive in any order.
 func (c *Raw) ExpectAcks(first, last uint64) {
 	c.T.Helper()
 	waiting := make(map[uint64]bool)

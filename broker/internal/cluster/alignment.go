@@ -11,12 +11,13 @@ import (
 
 // Announced holds the facts that brokers announce about themselves.
 type Announced struct {
-	// Backbones are the addresses this broker was started with, by name. They seed only the first
-	// version of the members; later each broker announces its own (WithAddress).
+	// Backbones holds the backbone addresses that this broker was started with, by broker name. They
+	// are used only for the first version of the member list. Later, each broker announces its own
+	// address (see WithAddress).
 	Backbones map[string]string
 	// AMQP holds the client URLs that each broker has announced so far, by broker name.
 	AMQP map[string][]string
-	// Groups is the highest number of queue groups at any broker.
+	// Groups is the highest number of queue groups that any broker has.
 	Groups int
 }
 
@@ -28,9 +29,9 @@ func (c *Cluster) Announced() Announced {
 	return Announced{Groups: c.peers.mostGroups(), Backbones: c.link.Load().Peers, AMQP: maps.Clone(s.mu.addresses)}
 }
 
-// Align returns the topology's members, updated to match its raft configuration and the brokers'
-// announcements, or nil if they already match. The argument "known" is nil until the topology has
-// members. The topology's leader calls Align, from format level 1 on.
+// Align returns the topology's members, updated to match the topology's raft configuration and the
+// brokers' announcements. It returns nil if the members already match both. The argument "known" is
+// nil until the topology has members. The topology's leader calls Align at format level 1 and above.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)
@@ -64,7 +65,8 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	return next
 }
 
-// raftIDs returns b's raft ids, including ids that raft has but the members in "known" still lack.
+// raftIDs returns b's raft ids. This includes ids that are in the raft configuration but not yet in
+// the member list "known".
 func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// ErrNotAlone is returned when opening the backbone of a broker that already has one.
+// ErrNotAlone is returned by Open if the broker already has a backbone.
 var ErrNotAlone = errors.New("this broker is already in a cluster: others join it with mirrormq serve --join")
 
 // Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
@@ -25,8 +25,9 @@ func (c *Cluster) Mirrored() bool {
 	return true
 }
 
-// Open starts a backbone for a standalone broker, so that others can join. The callback keep must
-// persist the change; the backbone is used only after it succeeds. clients lists the client URLs.
+// Open starts a backbone for a standalone broker, so that others can join. The callback "keep" must
+// persist the change. The backbone is used only after the callback has succeeded. The argument
+// "clients" lists the URLs at which clients reach this broker.
 func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []string, keep func() error) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()

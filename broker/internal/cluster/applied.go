@@ -21,8 +21,8 @@ type appliedIndexes struct {
 	changed sync.Cond
 	byName  map[string]uint64
 	phases  map[string]Phase // the phase that each peer has announced since it last connected
-	// flushed holds a topology index per broker. For queues that changed groups up to that index, the
-	// broker has no publish in flight to the former group.
+	// flushed holds one topology index per broker. If a queue changed groups at or before that index,
+	// the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
 }
 
@@ -39,7 +39,8 @@ func (a *appliedIndexes) set(name string, index, flushed uint64, phase Phase) {
 	a.changed.Broadcast()
 }
 
-// peerLost forgets a broker's phase and wakes the waiters, which recheck the living brokers.
+// peerLost forgets a broker's phase. It wakes the waiting goroutines, so that they check again which
+// brokers are alive.
 func (a *appliedIndexes) peerLost(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -47,16 +48,16 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until every broker returned by living has reached index in the given map, which is
-// a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
+// await waits until every broker that the function "living" returns has reached index in the given
+// map, which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
 }
 
-// waitUntil calls done after each change, with mu held, until done returns true. waitUntil returns
-// false if ctx ends first.
+// waitUntil calls the function "done" after each change, with mu held, until it returns true.
+// waitUntil returns false if ctx ends first.
 func (a *appliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 	defer context.AfterFunc(ctx, func() {
 		a.mu.Lock()
@@ -96,9 +97,9 @@ func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
 	c.applied.await(ctx, c.applied.byName, index, c.Living)
 }
 
-// AwaitFlushed waits until no broker has a publish in flight that was routed before the topology's
-// entry at index. It returns false after applyTimeout. Unreachable brokers count too, because they
-// may have such publishes.
+// AwaitFlushed waits until every publish that was routed before the topology's entry at index has
+// completed, on all brokers. It returns false after applyTimeout. It also waits for unreachable
+// brokers, because they may have such publishes in flight.
 func (c *Cluster) AwaitFlushed(ctx context.Context, index uint64) bool {
 	return c.applied.await(ctx, c.applied.flushed, index, c.publishing)
 }

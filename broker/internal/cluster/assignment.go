@@ -7,15 +7,15 @@ import (
 )
 
 // localAdvantage favors groups whose preferred leader is this broker. A queue declared here goes to
-// such a group, unless that group exceeds the emptiest one by more than this many queues.
+// such a group, unless its queue count exceeds the emptiest group's by more than localAdvantage.
 const localAdvantage = 4
 
 // MostUneven is the largest difference in queue counts that localAdvantage can cause.
 const MostUneven = localAdvantage + 1
 
-// ChooseGroup returns the group for a new queue according to its locator, which may be nil. Ties go
-// to the lowest group id. Only groups that have had a leader are considered, unless there are none.
-// queues returns the number of queues in a group.
+// ChooseGroup returns the group for a new queue according to the queue's locator, which may be nil.
+// Ties go to the lowest group id. Only groups that have had a leader are considered; if no group has
+// had one, all groups are. The function "queues" returns the number of queues in a group.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
 	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {

@@ -31,7 +31,7 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 
 // IsFounder reports whether the members stored in a data directory include a founder with that name.
 func IsFounder(data, name string) bool {
-	m, _ := readMembers(data) // The function Peers reports any error.
+	m, _ := readMembers(data) // The error can be ignored here, because the function Peers reports it.
 	return m != nil && slices.Contains(m.Founders, name)
 }
 
@@ -41,11 +41,12 @@ func hasLeft(b *topology.Member, address string) bool {
 }
 
 // addressOf returns a broker's backbone address. An address given by the operator overrides the
-// announced one, unless the broker has left that address or it belongs to a removed founder of the
-// same name.
+// announced one, with two exceptions: the broker has moved away from the given address, or the given
+// address belongs to a removed founder of the same name.
 //
 // If this broker is itself back at a former address, it also accepts former addresses from the
-// operator. The other brokers may be back at their former addresses too, and can't announce that.
+// operator. The other brokers may be back at their former addresses too, and can't announce their
+// return while they can't reach each other.
 func (c *Cluster) addressOf(b *topology.Member) string {
 	atStart := c.link.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {

@@ -49,6 +49,6 @@ func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := b1.Address("b2"); got != "b2.example:6222" {
-		t.Errorf("b2 is at %q, want the address that b1 knew at its start", got)
+		t.Errorf("b2 is at %q, want the address from b1's startup configuration", got)
 	}
 }

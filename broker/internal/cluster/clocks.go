@@ -6,9 +6,10 @@ import "time"
 // allows for the time that a status message is in transit.
 const maxClockDifference = 10 * time.Second
 
-// compareClocks warns if another broker's wall clock differs from the local one. sent is the time
-// of that broker's status in Unix milliseconds, or 0 from release 0.1.0. Clock skew makes logs and
-// alarms hard to follow. It affects message expiry only after all brokers were stopped.
+// compareClocks warns if another broker's wall clock differs from the local one. The argument "sent"
+// is the time of that broker's status in Unix milliseconds, or 0 if that broker runs release 0.1.0.
+// Clock skew makes logs and alarms hard to follow. It affects message expiry only after all brokers
+// were stopped.
 func (c *Cluster) compareClocks(from string, sent int64) {
 	if sent == 0 {
 		return

@@ -44,8 +44,8 @@ type Connector func(context.Context, backbone.Config) (Backbone, error)
 // Log is the part of the broker's log that a Cluster uses.
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
-	// Pending returns when the current wait for a write to finish began, and the duration of the
-	// slowest recent write. ok is false if no write is in progress.
+	// Pending returns the time at which the log began to wait for the current write, and the duration
+	// of the slowest recent write. ok is false if no write is in progress.
 	Pending() (since time.Time, slowest time.Duration, ok bool)
 }
 
@@ -58,12 +58,12 @@ type Cluster struct {
 	links    base.Table[string, *link]
 	// questions tracks requests between the brokers' HTTP APIs.
 	questions questions
-	// started is set by Start or Open. Callbacks from the backbone may arrive before Start returns;
-	// they block on the WaitGroup named starting.
+	// started holds the backbone once Start or Open has set it. Callbacks from the backbone may arrive
+	// before Start returns; they block on the WaitGroup "starting".
 	started  atomic.Pointer[Backbone]
 	starting sync.WaitGroup
 	// link is the current backbone configuration. The channel "open" is closed once other brokers can
-	// reach this one.
+	// reach this broker.
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
@@ -80,8 +80,8 @@ type Cluster struct {
 	bodies         *bodies.Source
 	missed         missed
 
-	// changingPeers is held while the backbone's peers change. disconnecting holds the removed brokers that are
-	// still peers.
+	// changingPeers is held while the backbone's peers change. The map "disconnecting" holds the
+	// brokers that were removed from the cluster but are still peers.
 	changingPeers sync.Mutex
 	disconnecting map[string]topology.Member
 
@@ -105,11 +105,11 @@ const maxPromotions = 100
 type Config struct {
 	base.Runtime
 	Layout *Layout
-	// Link configures the backbone. The Cluster fills in its own fields, such as the handler.
+	// Link configures the backbone. The Cluster sets some of the fields itself, such as the handler.
 	Link backbone.Config
 	// Given holds the backbone addresses that the operator has listed, by broker name.
 	Given map[string]string
-	// StartsAlone starts the broker without a backbone; Open adds one.
+	// StartsAlone starts the broker without a backbone; the method Open adds one later.
 	StartsAlone bool
 	// Connect joins the backbone; nil for backbone.Start.
 	Connect Connector
@@ -127,8 +127,9 @@ type Config struct {
 	Broker   Broker
 	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
-	// NewTimer creates a timer that calls wake when the duration passed to set has elapsed. Each call
-	// of set replaces the previous one. Nil means a real timer.
+	// NewTimer creates a timer and returns the function "set", which arms it. The timer calls wake
+	// when the duration has elapsed. Each call of "set" replaces the previous duration. Nil means a
+	// real timer.
 	NewTimer func(wake func()) (set func(time.Duration) bool)
 }
 
@@ -151,8 +152,8 @@ type Broker interface {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp()
 	OnPeerDown(name string)
-	// OnRebalanced is called on the loop of a group led here, once the group is rebalanced. The
-	// argument "at" holds the numbers of the group's brokers.
+	// OnRebalanced is called once a group that this broker leads is rebalanced. It runs on the group's
+	// loop. The argument "at" holds the numbers of the group's brokers.
 	OnRebalanced(g entry.GroupID, at []uint64)
 }
 
@@ -253,7 +254,8 @@ func (c *Cluster) Run() {
 	}
 }
 
-// Tick is called every elect.BeatInterval, or half as often while all groups that are led here are quiescent.
+// Tick is called every elect.BeatInterval, or half as often while all groups that this broker leads
+// are quiescent.
 func (c *Cluster) Tick() {
 	c.Pause.Beat()
 	c.beat()
@@ -265,7 +267,7 @@ func (c *Cluster) Tick() {
 
 // Stop tells the other brokers that this one leaves, and disconnects.
 func (c *Cluster) Stop(ctx context.Context) error {
-	_ = c.backbone().Leave(ctx) // Brokers that miss the message detect the disconnect.
+	_ = c.backbone().Leave(ctx) // A broker that misses this message still detects the disconnect.
 	return c.Disconnect()
 }
 

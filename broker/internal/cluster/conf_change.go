@@ -20,8 +20,9 @@ const (
 	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
 	// dropped the proposal.
 	proposalTimeout = time.Second
-	// lostSuffix marks this broker's initial id after the broker has become a replacement. Raft still
-	// counts that id as a voter, but it will never vote again.
+	// lostSuffix is appended to the name of this broker's initial raft id after the broker has lost its
+	// data and taken a replacement id. Raft still counts the initial id as a voter, but that id will
+	// never vote again.
 	lostSuffix = " (lost)"
 )
 
@@ -32,8 +33,8 @@ type proposedChange struct {
 }
 
 // updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
-// the round in which the members change. An election among outdated voters might compare too few
-// positions for an ack quorum below the majority.
+// the loop round in which the members change. It must not wait for the next tick: with an ack quorum
+// below the majority, an election among outdated voters might compare too few log positions.
 func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.cluster.admitReplacements(e.node.Members())
@@ -44,8 +45,8 @@ func (e *election) updateVoters(now time.Time) {
 	}
 }
 
-// membershipVersion identifies a version of the layout and of raft's membership. Together they determine the
-// members and their names.
+// membershipVersion identifies a version of the layout and a version of raft's membership. Together,
+// the layout and the membership determine the members and their names.
 type membershipVersion struct {
 	layout  *view
 	changes int
@@ -74,8 +75,8 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	}
 }
 
-// proposeChange proposes the next membership change if this broker leads. After the last change it
-// proposes an empty entry: see replicate.Node.MembersDurable. It is called at each tick.
+// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
+// After the last change it proposes an empty entry: see replicate.Node.MembersDurable.
 func (e *election) proposeChange(now time.Time) {
 	at := e.membershipVersion()
 	if e.node.Status().Role != replicate.Leader || at == e.stableAt && len(e.cluster.peers.replacements(now)) == 0 {
@@ -115,7 +116,8 @@ func (e *election) proposeChange(now time.Time) {
 //
 //  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
 //  2. An id that is missing is added as a learner.
-//  3. A learner becomes a voter, once it has the entry that added it and lacks at most maxLearnerLag others.
+//  3. A learner becomes a voter once it has the entry that added it, and lacks at most
+//     maxLearnerLag entries.
 //  4. A member that loses its copy is removed, once its successors can vote and a majority is
 //     reachable without it. If that member is the leader, it transfers leadership first.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
@@ -179,7 +181,8 @@ func (e *election) isNew(name string) bool {
 	return rebalancing && !slices.Contains(p.Before, layout.at.Load().number[name])
 }
 
-// awaitedVote reports whether every awaited broker is a voter, with the raft id that ids gives it.
+// awaitedVote reports whether every broker that the group waits for (see awaits) is a voter, under
+// its raft id from the map "ids".
 func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
 	for name, id := range ids {
 		if e.awaits(name) && !slices.Contains(m.Voters, id) {
@@ -194,7 +197,7 @@ func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true
 	}
-	there := 1 // This broker.
+	there := 1 // This broker counts as reachable.
 	for _, l := range e.node.Mirrors(nil) {
 		if !l.Learner && l.Heard && l.ID != id && e.cluster.Trusted(e.cluster.Layout.Name(l.ID)) {
 			there++
@@ -276,9 +279,9 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 // copy last.
 //
 // A broker that regains a copy replays old log entries in which it was a voter. Until it has
-// applied them, it stays a learner and follows the brokers that the topology names. Otherwise it
-// would not find the leader among the old voters, start an election, and refuse the rest of the
-// log.
+// applied them, it stays a learner, and treats the brokers that the topology names as the voters. If
+// it used the old voters, it would not find the leader among them. It would then start an election
+// and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.cluster.Layout
 	if e.node.ReplaysPromised() {

@@ -30,12 +30,12 @@ const (
 // OpenLayout reads the layout from the data directory. identity is the directory's identity. The
 // argument "logged" is the highest group id in the directory's log, or -1 if there is none.
 //
-// A data directory belongs to one cluster permanently. The requested copies and groups apply when
-// the cluster is created. Later only a higher number of groups applies; other differences are
-// logged and ignored.
+// A data directory belongs to one cluster permanently. The requested numbers of copies and groups
+// apply when the cluster is created. Later, only a request for more groups takes effect; other
+// differences are logged and ignored.
 func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
-	// An earlier process may have exited before syncing the directory. These files decide which ids
-	// vote, so they must survive a power failure.
+	// An earlier process may have exited before syncing the directory. The files in it decide which
+	// raft ids vote, so they must survive a power failure.
 	if err := base.SyncDirectory(data); err != nil {
 		return nil, err
 	}
@@ -46,8 +46,8 @@ func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 	return m, writeDurably(filepath.Join(data, membersFile), []byte(members))
 }
 
-// ReadLayout is like OpenLayout but does not modify the directory. members is the content to write
-// to membersFile, or "" if no write is needed.
+// ReadLayout is like OpenLayout but does not modify the directory. The result "members" is the
+// content to write to membersFile, or "" if no write is needed.
 func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
 	if _, err := os.Stat(filepath.Join(data, recoveryFile)); err == nil {
 		return nil, "", fmt.Errorf("%s: %w", data, errRecovering)
@@ -93,8 +93,8 @@ func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 // merge returns the configuration that the cluster was created with, given the content of
 // membersFile. While the log has no group, the requested copies and groups override the file.
 //
-// Earlier versions wrote only the names. In that case every broker has a copy of each group, and
-// the number of groups comes from the log.
+// Earlier versions wrote only the brokers' names to the file. With such a file, every broker has a
+// copy of each group, and the number of groups comes from the log.
 func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 	if content == "" {
 		return c
@@ -161,8 +161,8 @@ func othersData(names, wanted []string) error {
 }
 
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
-// members received from the other brokers. Before format level 1 they send only the numbers of
-// copies and groups, and members is nil.
+// members received from the other brokers. Before format level 1, those brokers send only the numbers
+// of copies and groups, so the argument "members" is nil.
 func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {
@@ -208,7 +208,7 @@ func writeJSON(path string, v any) error {
 	return writeDurably(path, content)
 }
 
-// writeDurably writes a small file so that a crash leaves all of it or nothing.
+// writeDurably writes a small file atomically: a crash leaves all of the new content or none of it.
 func writeDurably(path string, content []byte) error {
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
 	if err != nil {

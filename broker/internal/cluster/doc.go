@@ -4,21 +4,22 @@
 //
 // # Which brokers have a copy of a group?
 //
-// The topology's members record this as the group's placement, and [Layout] is this broker's view
-// of them. The founders of a new cluster compute the first placement from their names
-// (placement.go). Later, [Rebalance] or an operator (pin.go) changes it. assignment.go answers
-// a different question: which group gets a new queue.
+// The topology's member list records this as the group's placement, and [Layout] is this broker's
+// view of that list. The founders (the brokers that create a cluster) compute the first placement
+// from their names (placement.go). Later, [Rebalance] or an operator (pin.go) changes the placement.
+// assignment.go answers a different question: which group gets a new queue.
 //
 // # How does a joining broker get its copies?
 //
-//  1. A member adds it to the members as joining ([Join]). It gets a copy of the topology, and
-//     becomes active once it votes there ([Layout.Align]).
+//  1. A member adds the broker to the member list as joining ([Join]). The broker gets a copy of the
+//     topology, and becomes active once that copy is a voter ([Layout.Align]).
 //  2. The topology's leader calls [Rebalance] (rebalance.go), which adds the broker to the placement
 //     of one queue group. The broker sees the new members and opens an empty copy.
 //  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
 //     it the log. If the log's start is gone, package snapshot sends a checkpoint first.
 //  4. Once the learner has caught up, the leader makes it a voter and removes any member that
-//     loses its copy. It then reports the group as rebalanced, and step 2 takes the next group.
+//     loses its copy. The leader then reports the group as rebalanced, and step 2 is repeated for
+//     the next group.
 //
 // A broker that drains or leaves gives up its copies by the same steps (leave.go).
 //
@@ -33,7 +34,8 @@
 //
 // # What happens when a leader is lost?
 //
-//  1. Its beats stop, or the backbone says that the route to it is lost (PeerDown).
+//  1. The leader's heartbeats stop, or the backbone reports that the route to the leader is lost
+//     (PeerDown).
 //  2. The electors of the other copies start an election round. Once a majority can't reach the
 //     leader, they compare their log positions.
 //  3. The most complete copy campaigns at once, raft elects it, and it commits an entry of its own
@@ -48,40 +50,41 @@
 //
 // The other brokers still reach both ends. Each end reports that it can't reach the other, and the
 // other brokers relay the report (missed.go). Both ends transfer leadership of their groups to a
-// broker that all can reach. This happens before the ends consider each other down, so their
-// clients' unacked deliveries are not requeued. An in-memory queue can't change its broker: clients
-// at the other end reach it again when the link is back.
+// broker that all brokers can reach. This happens before the ends consider each other down, so their
+// clients' unacked deliveries are not requeued. An in-memory queue can't move to another broker, so
+// clients at the other end can reach it again only when the link is back.
 //
 // # How does a replaced broker get its data?
 //
 // A broker that starts with an empty directory has forgotten the votes and acks that its raft ids
-// have given. So it must never use these ids again, and comes back as another member: a replacement
+// have given. So it must never use these ids again. It comes back as another member, a replacement
 // (replace.go, conf_change.go).
 //
-//	the broker without its data              the others
-//	1  starts as in a new cluster     ────▶  know it by another incarnation (incarnations.go): it is
-//	                                         wiped, and its messages are ignored
-//	2  persists a replacement id      ◀────  MsgWiped
+//	the broker without its data              the other brokers
+//	1  starts as in a new cluster     ────▶  see a different incarnation (incarnations.go), mark the
+//	                                         broker as wiped, and ignore its messages
+//	2  persists a replacement id      ◀────  send MsgWiped
 //	   and stops
-//	3  starts again, under that id    ────▶  it is still not trusted
-//	4                                        an operator calls "mirrormq replace"; MsgReplace tells
+//	3  starts again, under that id    ────▶  still don't trust it
+//	4                                        an operator calls "mirrormq replace"; MsgReplace informs
 //	                                         all brokers
 //	5                                        the topology's leader removes the old id
 //	                                         and adds the new one as a learner
 //	6  is a member of the topology    ◀────  trust it from here on; the leaders of its other groups
-//	                                         do the same as the topology's
-//	7  gets a checkpoint, the live    ◀────  as any mirror that fell behind: see package snapshot
-//	   bodies and the log
-//	8  serves clients                 ◀────  each group's leader makes the learner a voter, once it
-//	                                         has nearly caught up
+//	                                         repeat step 5
+//	7  gets a checkpoint, the live    ◀────  send these as to any mirror that fell behind: see package
+//	   bodies and the log                    snapshot
+//	8  serves clients                 ◀────  each group's leader makes the learner a voter, once the
+//	                                         learner has nearly caught up
 //
 // Each group records its members in its raft log and its checkpoints. Only the topology group needs
 // the operator's command.
 //
 // # How is a broker found at a new address?
 //
-// It dials the others, and writes its address into the topology's members before it serves clients. The others
-// dial that address from then on, and keep it for their next start (backbone_address.go).
+// The broker dials the others, and writes its address into the topology's member list before it
+// serves clients. The others dial that address from then on, and keep it for their next start
+// (backbone_address.go).
 //
 // # The rest
 //

@@ -16,9 +16,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// election drives a group's elector (package elect) alongside its raft node. After each round of
-// the group's loop it passes raft's state to the elector and carries out the elector's actions. The
-// loop owns it.
+// election drives a group's elector (package elect) alongside the group's raft node. After each
+// round of the group's loop, it passes raft's state to the elector and carries out the elector's
+// actions. The group's loop owns the election.
 type election struct {
 	cluster *Cluster
 	group   entry.GroupID
@@ -30,7 +30,7 @@ type election struct {
 	// wakeIn schedules a round of the loop; a later call replaces an earlier one.
 	wakeIn func(time.Duration) bool
 
-	// actions, mirrors and named are buffers.
+	// The fields "actions", "mirrors" and "named" are reusable buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
 	named   []elect.Mirror
@@ -41,13 +41,13 @@ type election struct {
 	// voters is the list last passed to the elector. The field "changes" is raft's count of membership
 	// changes at that time. The field "proposed" is the last change that this broker proposed.
 	voters   []string
-	known    atomic.Pointer[[]string] // voters, for other goroutines
+	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
 	// The field "told" is the version of members and layout last passed to the elector. stableAt is
 	// the last version that needed no membership change.
 	told, stableAt membershipVersion
-	// votes is true once this broker's copy is a voter. Until then it may be far behind.
+	// votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
@@ -55,8 +55,8 @@ type election struct {
 	// which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
-	// transferredAt is when transferLeadership last tried to transfer leadership. reportedAt is when OnRebalanced was last
-	// called.
+	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
+	// was last called.
 	transferredAt, reportedAt time.Time
 }
 
@@ -103,7 +103,7 @@ func (e *election) AfterRound(ticked bool) {
 		return
 	}
 	now := e.loop.Now()
-	if e.alone { // Start a new elector: the old one would count its idle time as silence.
+	if e.alone { // Start a new elector: the old one would count the standalone period as silence.
 		e.alone = false
 		if err := e.newElector(now); err != nil {
 			e.cluster.Broker.Fail(err)
@@ -126,7 +126,7 @@ func (e *election) AfterRound(ticked bool) {
 	}
 	if len(e.actions) > 0 {
 		e.reportState(now)
-		e.loop.Wake() // raft has something ready now.
+		e.loop.Wake() // The actions have produced raft output for the loop to handle.
 	}
 	if ticked {
 		e.cluster.transfers.Tick(e.replica, now)
@@ -225,10 +225,10 @@ const (
 	maxSlowWrite    = time.Second
 )
 
-// oldestWrite returns when the current wait for a log write to finish began, or zero if none is in
-// progress. Electors consider the disk hung once elect.DefaultHang has passed since that time. If
-// the disk has been slow recently, the result is shifted forward to allow longer writes: a new
-// leader would not make an overloaded disk faster.
+// oldestWrite returns the time at which the log began to wait for the current write, or zero if no
+// write is in progress. Electors consider the disk hung once elect.DefaultHang has passed since that
+// time. If the disk has been slow recently, oldestWrite returns a later time to allow longer writes,
+// because a new leader would not make an overloaded disk faster.
 func (c *Cluster) oldestWrite() time.Time {
 	since, slowest, ok := c.Log.Pending()
 	if !ok {
@@ -253,8 +253,8 @@ func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	return g >= entry.Volatile || e != nil && e.votes.Load()
 }
 
-// Votes reports whether the named broker is a voter in a group led here. Called on the group's
-// loop.
+// Votes reports whether the named broker is a voter in a group that this broker leads. Called on the
+// group's loop.
 func (c *Cluster) Votes(g entry.GroupID, name string) bool {
 	return slices.Contains(c.elections.Get(g).voters, name)
 }

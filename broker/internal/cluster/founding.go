@@ -66,7 +66,7 @@ func withGroups(m *topology.Members, groups int) *topology.Members {
 		for _, b := range chosen {
 			p.Brokers = append(p.Brokers, b.Number)
 		}
-		for _, b := range brokers { // Founders are listed in broker order.
+		for _, b := range brokers { // p.Founders keeps the order of the member list.
 			if slices.Contains(chosen, b) {
 				p.Founders = append(p.Founders, b.RaftIDs[0])
 			}

@@ -15,8 +15,8 @@ const (
 	handoverPoll    = 5 * time.Millisecond
 )
 
-// HandOver transfers leadership of all groups led here, before a planned stop. It waits up to
-// handoverTimeout for the new leaders, except in groups that have no possible successor.
+// HandOver transfers leadership of all groups that this broker leads, before a planned stop. It waits
+// up to handoverTimeout for the new leaders, except in groups that have no possible successor.
 func (c *Cluster) HandOver(ctx context.Context) {
 	if c.Alone() {
 		return
@@ -75,7 +75,7 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 }
 
 // votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay
-// one. Otherwise it uses the layout, leaving out joining brokers, which have no vote yet.
+// one. Otherwise it uses the layout, but omits joining brokers, because they have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
 	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()

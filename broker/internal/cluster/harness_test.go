@@ -29,7 +29,7 @@ type testBroker struct {
 	alarm   string
 	// forgotten lists the names passed to RemovePeer.
 	forgotten []string
-	// logged is the last index of every group in its log.
+	// logged is the last index that the broker's fake log reports for every group.
 	logged uint64
 	// notReady is true while the broker serves no clients.
 	notReady bool

@@ -61,9 +61,9 @@ func (c *Cluster) shareIncarnations(to string) {
 	}
 }
 
-// receiveIncarnation handles one broker's report of another's incarnation. The report is used only
-// if no incarnation is known here. It is ignored for brokers that joined later, because the members
-// record their incarnations.
+// receiveIncarnation handles one broker's report of another broker's incarnation. The report is used
+// only if no incarnation is known here. It is ignored if it is about a broker that joined after the
+// cluster was created, because the member list records the incarnations of such brokers.
 func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 	if name == c.Layout.self || !slices.Contains(c.Layout.Names(), name) || c.Layout.joinedIncarnation(name) != 0 {
 		return

@@ -22,7 +22,7 @@ func TestBrokersShareKnownIncarnations(t *testing.T) {
 }
 
 // b1 first connects to a peer after the peer has lost its data, and mistakes it for a new broker.
-// When the peer comes back as a replacement, b1 must not trust it before it is admitted.
+// When the peer comes back as a replacement, b1 must not trust the peer until the peer is admitted.
 func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout
@@ -34,7 +34,8 @@ func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	}
 }
 
-// Regression: a broker that had lost its data advised replacing a peer that was replaced long ago.
+// Regression: a broker that had lost its own data logged the advice to replace a peer, although that
+// peer had been replaced long ago.
 func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	var errors strings.Builder
@@ -53,8 +54,8 @@ func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	}
 }
 
-// On first contact, a peer's incarnation is persisted before the peer is trusted. A slow disk
-// blocks no other caller.
+// On first contact, a peer's incarnation is persisted before the peer is trusted. If the disk is
+// slow, only that call of PeerUp waits; other calls are not blocked.
 func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, incarnation := n["b1"], n["b3"].Layout.incarnation()

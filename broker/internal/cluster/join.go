@@ -17,11 +17,12 @@ import (
 // joinedBits mark the raft id of a broker that joined. Initial and replacement ids never have them.
 const joinedBits = 0b11 << 62
 
-// ErrNameTaken is returned when a member with a different data directory already has the name.
+// ErrNameTaken is returned when the name of a joining broker belongs to a member that has a
+// different data directory.
 var ErrNameTaken = errors.New("the cluster has a broker of that name, with other data")
 
-// Join returns the members with a joining broker added, or nil if it is already a member. identity
-// identifies the broker's data directory.
+// Join returns the members with a joining broker added, or nil if that broker is already a member.
+// The argument "identity" identifies the broker's data directory.
 func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	id := joinedBits | identity&identityMask
 	taken := make(map[uint64]bool)
@@ -70,8 +71,9 @@ func JoinAs(data, name string, members *topology.Members, identity uint64) error
 // removedGrace is how long a removed broker stays connected, so that it learns of its removal.
 const removedGrace = 3 * time.Second
 
-// awaitRemoval waits until a removed broker has left the topology's raft group; until then its vote
-// may be needed. It waits at least removedGrace, so that all brokers learn of the removal.
+// awaitRemoval waits until a removed broker has left the topology's raft group; until then that
+// broker's vote may be needed. The wait lasts at least removedGrace, so that all brokers learn of the
+// removal.
 //
 // It returns the same errors as raftgroup.Ask.
 func (c *Cluster) awaitRemoval(b topology.Member) error {
@@ -87,7 +89,8 @@ func (c *Cluster) awaitRemoval(b topology.Member) error {
 	}
 }
 
-// Parting reports whether the vote of a removed broker, possibly this one, may still be needed.
+// Parting reports whether the vote of a removed broker may still be needed. The removed broker may be
+// this broker itself.
 func (c *Cluster) Parting() bool {
 	c.changingPeers.Lock()
 	defer c.changingPeers.Unlock()
@@ -157,9 +160,9 @@ func (c *Cluster) startDisconnect(removed topology.Member) {
 	})
 }
 
-// finishDisconnect finishes disconnecting a removed broker. If another broker of that name was removed
-// meanwhile, it returns that broker and false. If a successor with the same name and slot is
-// already connected, the successor keeps its connection.
+// finishDisconnect finishes disconnecting a removed broker. If another broker of that name was
+// removed meanwhile, finishDisconnect returns that other broker and false. If a successor with the
+// same name and slot is already connected, the successor keeps its connection.
 func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
 	name := removed.Name
 	c.changingPeers.Lock()
@@ -182,7 +185,8 @@ func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Membe
 	return next, true
 }
 
-// member returns the current members and the broker with the given name, which may be nil.
+// member returns the current members and the broker with the given name. The second result is nil if
+// there is no such broker.
 func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	v := c.Layout.at.Load()
 	return v.members, v.members.Member(v.number[name])

@@ -59,8 +59,8 @@ func TestSlotsStayUniqueAcrossJoinsAndRemovals(t *testing.T) {
 	}
 }
 
-// Regression: the others remembered the removed broker's incarnation and treated the new broker as
-// wiped.
+// Regression: the other brokers remembered the removed broker's incarnation, and treated the new
+// broker of that name as one that had lost its data.
 func TestRemovedBrokerMayRejoinWithNewData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
@@ -139,7 +139,7 @@ func TestDisconnectingARemovedBrokerKeepsItsSuccessor(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
 	before := *b1.Layout.Members().Member(3)
-	b1.disconnecting["b3"] = before // Keeps SetMembers from starting a goroutine.
+	b1.disconnecting["b3"] = before // This entry keeps SetMembers from starting a goroutine.
 	b1.SetMembers(removed(b1.Layout.Members(), "b3"))
 	joined, err := Join(b1.Layout.Members(), "b3", "h:3", 99)
 	if err != nil {

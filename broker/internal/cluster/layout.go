@@ -27,22 +27,23 @@ type LayoutConfig struct {
 	Self string
 	// Cluster lists the names of all brokers, sorted. It is empty for a standalone broker.
 	Cluster []string
-	// Copies and Groups are the requested numbers; 0 means the stored value, or else the default.
+	// Copies and Groups are the requested numbers. 0 means the stored value, or the default if no
+	// value is stored.
 	Copies, Groups int
 }
 
-// Layout describes a cluster's brokers, their raft ids, and the groups that each has a copy of. Its
+// Layout describes a cluster's brokers, their raft ids, and which groups each broker holds. Its
 // methods always reflect the current members. A standalone broker is a cluster of one.
 //
 // A broker has one of two kinds of raft ids:
 //
-//   - An initial id is a hash of the names and the number of copies with which the cluster
-//     was created. So brokers that have never connected agree on all ids, and brokers that were
+//   - An initial id is a hash of the broker names and the number of copies that the cluster
+//     was created with. So brokers that have never connected agree on all ids, and brokers that were
 //     started with different configurations don't understand each other's raft messages.
 //
-//   - A replacement id belongs to a broker that has lost its data. Its initial id has
-//     promised votes and acks that are now forgotten, and must never be used again. The
-//     replacement id is made of the new data directory's identity:
+//   - A replacement id belongs to a broker that has lost its data. The broker has forgotten the
+//     votes and acks that it gave under its initial id, so it must never use that id again. The
+//     replacement id is built from the new data directory's identity:
 //
 //     1 0 | slot of the broker, 6 bits | low 56 bits of the identity
 //
@@ -52,11 +53,11 @@ type Layout struct {
 	self string
 	// identity identifies this broker's data directory. id is its raft id.
 	identity, id uint64
-	// number is this broker's number. It is kept after removal, because clients may still be
-	// connected.
+	// number is this broker's number. It is kept after the broker is removed from the cluster, because
+	// clients may still be connected.
 	number uint64
-	// replaced is true if id is a replacement id. The bits alone don't prove that: the id of a broker
-	// created standalone can look the same.
+	// replaced is true if id is a replacement id. The bits of id alone don't prove that, because the id
+	// of a broker that was created standalone can have the same bits.
 	replaced bool
 	at       atomic.Pointer[view]
 }
@@ -64,8 +65,8 @@ type Layout struct {
 // view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// names is ordered by broker number. The map "number" gives the number of a name. byNumber maps a
-	// number to a one-element list with the name.
+	// names is ordered by broker number. The map "number" maps a broker's name to its number. byNumber
+	// maps a number to a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
@@ -112,8 +113,8 @@ func (m *Layout) Update(members *topology.Members) {
 	}
 }
 
-// renamed returns the members with a standalone broker's name set to its current one. This is safe
-// because no other broker knows the old name.
+// renamed returns the members, with a standalone broker's stored name replaced by its current name.
+// This is safe because no other broker knows the old name.
 func (m *Layout) renamed(members *topology.Members) *topology.Members {
 	if len(members.Brokers) > 1 || members.Brokers[0].Name == m.self {
 		return members

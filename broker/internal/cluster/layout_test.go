@@ -22,7 +22,7 @@ func TestBrokersNeverGenerateTheSameID(t *testing.T) {
 		for n := range uint64(100) {
 			id := m.UniqueID(n + 1)
 			if other, used := by[id]; used || id == 0 {
-				t.Fatalf("id %d of %s is %d (also used by %q), want a unique nonzero id", n+1, name, id, other)
+				t.Fatalf("UniqueID(%d) at broker %s = %d (also used by %q), want a unique nonzero id", n+1, name, id, other)
 			}
 			by[id] = name
 		}
@@ -41,7 +41,7 @@ func TestRemovedBrokerKeepsUniqueIDs(t *testing.T) {
 	}
 	first.Update(next)
 	if got := first.UniqueID(7); got != id || first.VolatileGroup("b1") != group {
-		t.Errorf("after its removal, the broker's ids are %d and %d, want %d and %d", got, first.VolatileGroup("b1"), id, group)
+		t.Errorf("after its removal, the broker has unique id %d and volatile group %d, want %d and %d", got, first.VolatileGroup("b1"), id, group)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestGroupsAndTheirLeadersAreSpreadEvenly(t *testing.T) {
 						t.Fatalf("%d brokers, %d copies: group %d is on %q, want a distinct broker for each copy", brokers, copies, g+1, list)
 					}
 					if g < len(before) && !slices.Equal(list, before[g]) {
-						t.Fatalf("%d brokers, %d copies: group %d of %d is on %q, but with %d groups it is on %q; want the same brokers", brokers, copies, g+1, groups-1, before[g], groups, list)
+						t.Fatalf("%d brokers, %d copies: group %d is on different brokers after a group is added: with %d groups on %q, with %d groups on %q; want the same brokers", brokers, copies, g+1, groups-1, before[g], groups, list)
 					}
 				}
 				if most := spread(has, names); most > 1 {
@@ -102,7 +102,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "stored groups and copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, copies: 2},
 		{what: "old file format", file: "b1\nb2\nb3\nb4\nb5\n", config: LayoutConfig{Cluster: five}, logged: 4, groups: 4, copies: 5},
 		{what: "old file format, standalone", file: "alone\n", logged: 0, groups: 1, copies: 1},
-		{what: "more groups, which the topology adds", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 5}, logged: 2, groups: 2, copies: 1},
+		{what: "more groups are requested, which the topology adds later", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 5}, logged: 2, groups: 2, copies: 1},
 		{what: "flags changed while the log is empty", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5, Groups: 2}, logged: -1, groups: 2, copies: 5},
 		{what: "fewer groups", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 1}, logged: 2, groups: 2, copies: 1, ignored: "flag=--groups given=1 \"in force\"=2"},
 		{what: "a different number of copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5}, logged: 6, groups: 6, copies: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
@@ -167,7 +167,8 @@ func TestAReplacementIDIdentifiesItsBroker(t *testing.T) {
 	}
 }
 
-// ledBelow returns a function that reports a leader only for the groups below id.
+// ledBelow returns a function that reports whether a group has a leader. Only the groups below id
+// have one.
 func ledBelow(id entry.GroupID) func(entry.GroupID) bool {
 	return func(g entry.GroupID) bool { return g < id }
 }
