@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Regression test: on an overloaded machine, publishes queued for longer than --publish-timeout and
-// were nacked, although they were applied later.
+// Regression test: on an overloaded machine, publishes waited for longer than --publish-timeout. The
+// Client nacked them, although the leader applied them later.
 func TestPublishDoesNotTimeOutWhileResultsArrive(t *testing.T) {
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
@@ -40,8 +40,8 @@ func TestPublishDoesNotTimeOutWhileResultsArrive(t *testing.T) {
 	}
 }
 
-// Without a leader, a publish is nacked at its timeout. Acks never time out, even in the same
-// submission as such a publish. Otherwise the acked messages would be redelivered.
+// Without a leader, a publish is nacked at its timeout. Acks never time out, even if they share a
+// submission with such a publish. If acks timed out, the acked messages would be redelivered.
 func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
@@ -62,7 +62,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	w.Tick()
 	w.Tick()
 	if len(told) != 2 || !errors.Is(told["publish"], raftgroup.ErrPublishTimeout) || !errors.Is(told["both"], raftgroup.ErrPublishTimeout) {
-		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the two with publishes", told)
+		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the two submissions with publishes", told)
 	}
 	var sent []string
 	w.Remote = link(func(m *Message) bool {
@@ -83,7 +83,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 }
 
 // Without a leader, a transaction fails at its timeout. Its acks are still retried, like any other
-// acks. Otherwise the acked messages would be delivered again as new ones.
+// acks. Without the retry, the acked messages would be delivered again as new messages.
 func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 	const q, channel = entry.QueueID(1), queue.ChannelID(1)
 	now := time.Now()

@@ -49,7 +49,8 @@
 //
 // All messages about a group carry Group and Term. The receiver ignores messages from other terms.
 // A call carries a number in Call. Its single answer is a MsgReply with the same number. Each kind
-// has a constructor that documents it. Reader methods return the values that have no field of their own:
+// has a constructor that documents it. Values that have no field of their own are read with the
+// kind's reader method. These files have the constructors and readers:
 //
 //	a session: greeting, submissions, deliveries, credit    message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go
@@ -61,21 +62,20 @@
 // # The leader is lost
 //
 //  1. The Client hears of a new leader (SetLeader) and sends MsgHello.
-//  2. It resumes: MsgAttach for each consumer, MsgUnacked and MsgLimit for each channel,
-//     MsgSubmit for each submission without a result, in their order, MsgResumed, and
-//     the calls without an answer.
+//  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
+//     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
+//     first), MsgResumed, and the calls that have no answer yet.
 //  3. The Server delivers nothing yet: it is recovering. It waits until the Client of
-//     every living broker has sent MsgResumed and their resubmissions are applied.
+//     every live broker has sent MsgResumed and their resubmissions are applied.
 //     It waits up to RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live one,
-//     and SuspectTimeout for a previous leader that fell silent. It also waits for brokers
-//     that it has not reached since it started, as long as the log names a
-//     session that has not resumed.
-//  4. The Handler marks the messages of the sessions that are missing as redelivered.
-//     Delivery begins.
+//     and SuspectTimeout for a previous leader that fell silent. While the log lists a session
+//     that has not resumed, the Server also waits for brokers that its own broker has not
+//     reached since it started.
+//  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
 //
 // A session that an earlier leader dismissed may still claim messages that other consumers have
-// received since. The Server examines its claims last, after the resubmissions of all other
-// sessions are applied.
+// received since. The Server examines that session's claims last, after the resubmissions of all
+// other sessions are applied.
 //
 // # A link is broken
 //
@@ -87,23 +87,23 @@
 //     not marked as redelivered.
 //  4. A session that does not resume within SuspendTimeout is dismissed: its messages are
 //     requeued. A session is also dismissed if its broker opens a different session, or if
-//     its broker is lost and the leader has committed an entry since.
+//     its broker is lost and the leader has committed an entry since the loss.
 //
 // # The process was paused
 //
 // A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than pause.Threshold may
-// hold deliveries that have since gone to other consumers. Its clock may not show the pause, so it
-// also assumes a pause when its links to all other brokers break at once.
+// hold deliveries that have since gone to other consumers. The broker's clock may not show the
+// pause, so the broker also assumes a pause when its links to all other brokers break at once.
 //
 //  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
 //     received in an earlier epoch and have not written.
-//  2. The Client asks whether its session has survived (client_pause.go). If not, it resumes, and
-//     reports the pause in MsgResumed.
-//  3. For such a resume the Server commits an entry, which shows that it still leads. Then it
-//     sends MsgReassigned for messages that the channels no longer own, and MsgResumed.
+//  2. The Client asks whether its session has survived (client_pause.go). If not, the Client
+//     resumes, and reports the pause in MsgResumed.
+//  3. For such a resume the Server commits an entry, which proves that it still leads. Then it
+//     sends MsgReassigned for messages that the channels no longer own, followed by MsgResumed.
 //  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
 //     owned deliveries and drop the rest.
 //
-// A leader that was paused also proposes an entry, and delivers nothing until it is committed
+// A leader that was paused also proposes an entry, and delivers nothing until the entry is committed
 // (raftgroup.Loop). Data already written to a socket can't be recalled.
 package gateway

@@ -16,16 +16,16 @@ type Handler interface {
 
 	// Suspend stops deliveries to a session. The session keeps its unacked messages.
 	Suspend(*Session)
-	// BeginResume transfers the state of the same Client's earlier session to s. Until FinishResume,
-	// s stays suspended and reports its consumers and unacked messages.
+	// BeginResume transfers to s the state of an earlier session of the same Client. Until
+	// FinishResume, s stays suspended and reports its consumers and unacked messages.
 	BeginResume(s, earlier *Session)
 	// FinishResume is called when the session has reported its state and its resubmissions are
-	// applied. Any unsettled delivery that it did not report was lost in transit.
+	// applied. Any unsettled delivery that the session did not report was lost in transit.
 	FinishResume(*Session)
 	// Release requeues a dismissed session's messages and detaches its consumers.
 	Release(*Session)
 
-	// AllSessionsKnown reports whether all sessions that earlier leaders delivered to have
+	// AllSessionsKnown reports whether every session that got deliveries from an earlier leader has
 	// resumed.
 	AllSessionsKnown() bool
 	// MayBeReassigned reports whether an earlier leader may have dismissed a session and delivered

@@ -45,7 +45,7 @@ type inlineBody struct {
 type inlineMessage struct {
 	refs  []entry.Ref
 	bytes int
-	kept  int // bodies that are not written
+	kept  int // the number of bodies that are not written yet
 }
 
 // put keeps the bodies of a message.
@@ -71,7 +71,7 @@ func (b *inlineBodies) put(m *Message) {
 	if from.kept == 0 {
 		return
 	}
-	if len(b.messages) > 2*len(b.bodies)+16 { // Otherwise one body that is never taken would pin all later entries.
+	if len(b.messages) > 2*len(b.bodies)+16 { // Without this cleanup, a body that is never taken would keep all later entries in the slice.
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}
 	b.messages = append(b.messages, from)

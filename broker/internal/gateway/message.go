@@ -29,7 +29,7 @@ const (
 	MsgPurge
 	MsgAwaitDeadLetters
 	MsgDeadLetter
-	MsgFetch // to any broker that has a copy of the group
+	MsgFetch // may be sent to any broker that has a copy of the group
 	MsgTransfer
 
 	// From a Server to a Client.
@@ -103,7 +103,7 @@ type Message struct {
 // The byte before an encoded message selects its receiver.
 const (
 	ToLeader  = 'L'
-	ToGateway = 'G' // the Client, or the cluster
+	ToGateway = 'G' // the Client, or the code that handles cluster messages
 )
 
 // ErrMalformed is returned for a message that can't be decoded.
@@ -167,7 +167,7 @@ func flagBits(flags ...bool) (bits uint64) {
 	return bits
 }
 
-// flag returns flag i of the flagBits in n.
+// flag returns bit i of m.n, which holds a mask from flagBits.
 func (m *Message) flag(i int) bool { return m.n&(1<<i) != 0 }
 
 // convert converts between ids and the numbers of a Message.
@@ -186,7 +186,7 @@ func appendRanges(dst []byte, ranges []entry.Range) []byte {
 	return dst
 }
 
-// ParseMessage decodes a message, which aliases b.
+// ParseMessage decodes a message. The result aliases b.
 func ParseMessage(b []byte) (*Message, error) {
 	if len(b) < 2 {
 		return nil, fmt.Errorf("%w: %d bytes", ErrMalformed, len(b))

@@ -29,9 +29,9 @@ func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 
 // CopyRequest is a step in reading a group's backlog from another broker. All steps share one Call.
 type CopyRequest struct {
-	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the Selected queues,
-	// once Index is applied. Each later request gets the next messages, encoded by package backup. An
-	// empty answer marks the end.
+	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the queues in
+	// Selected, once the receiver has applied Index. Each later request gets the next messages, encoded
+	// by package backup. An empty answer marks the end.
 	Seq, Index uint64
 	Selected   topology.Selection
 	// A request with Close or KeepAlive gets no answer.
@@ -48,8 +48,8 @@ func (m *Message) CopyRequest() CopyRequest {
 	return CopyRequest{Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)}, Close: m.flag(0), KeepAlive: m.flag(1)}
 }
 
-// NewPiece returns the MsgFetched or MsgCopied that carries the part of an answer that starts at offset.
-// total is the answer's size. It is 0 for a fetch, whose sender knows the size.
+// NewPiece returns a MsgFetched or MsgCopied that carries one part of an answer. The part starts at
+// offset. total is the size of the whole answer, or 0 for a fetch, whose sender knows the size.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
 	if request.Kind == MsgCopy {
@@ -58,7 +58,7 @@ func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	return m
 }
 
-// Piece reads a MsgFetched or MsgCopied, and Answers reports whether it belongs to a request.
+// Piece reads a MsgFetched or MsgCopied. Answers reports whether such a message belongs to a request.
 func (m *Message) Piece() (offset, total int, data []byte) { return int(m.n), int(m.m), m.data }
 func (m *Message) Answers(request *Message) bool {
 	return m.Call == request.Call && m.seq == request.seq

@@ -10,8 +10,8 @@ import (
 )
 
 // This file has the constructors and readers of a Client's calls, each followed by its reply.
-// NewReply answers the calls that have no reply of their own. Client.Call adds the call's number, and
-// Session.Reply repeats it.
+// NewReply answers the calls that have no reply constructor of their own. Client.Call adds the call's
+// number to the request, and Session.Reply copies that number to the reply.
 
 var (
 	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
@@ -19,7 +19,7 @@ var (
 	ErrInUse    = errors.New("broker: the queue is in use")
 	// ErrDeadLettering answers a MsgDelete that must wait for the queue's dead letters.
 	ErrDeadLettering = errors.New("broker: the queue has pending dead letters")
-	// ErrNoMessage answers a MsgGet of an empty queue, and a MsgFetch of a message that is gone.
+	// ErrNoMessage answers a MsgGet for an empty queue, and a MsgFetch for a message that is gone.
 	ErrNoMessage = errors.New("broker: no such message")
 )
 
@@ -55,9 +55,9 @@ func (m *Message) Err() error {
 	return errorsByCode[m.code]
 }
 
-// NewAttach attaches a consumer. uncredited counts its deliveries that are not written yet. held lists
-// its unacked messages, or its unwritten messages if it is no-ack. A resuming Client sends MsgAttach
-// with Call 0, and gets MsgCancelled if the attach fails.
+// NewAttach attaches a consumer. uncredited is the number of its deliveries that are not yet written
+// to the socket. held lists its unacked messages or, for a no-ack consumer, its unwritten messages. A
+// resuming Client sends MsgAttach with Call 0, and gets MsgCancelled if the attach fails.
 func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
@@ -65,7 +65,8 @@ func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 // Uncredited reads a MsgAttach.
 func (m *Message) Uncredited() int { return int(m.n) }
 
-// NewAttachReply gives a consumer's rank. The leader also sends it with Call 0 when the rank changes.
+// NewAttachReply carries a consumer's rank. The leader also sends this reply, with Call 0, when the
+// rank changes.
 func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
 	m := NewReply(err)
 	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
@@ -116,7 +117,7 @@ func NewAwaitDeadLetters(q entry.QueueID) *Message {
 // NewPurge removes a queue's ready messages.
 func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
 
-// NewDelete deletes a queue. deadLettered says that a MsgAwaitDeadLetters was answered.
+// NewDelete deletes a queue. deadLettered is true if a MsgAwaitDeadLetters was already answered.
 func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
 	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
 }
@@ -149,7 +150,8 @@ func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
-// NewAdopt asks for the ops that make another group take over queues under a new number.
+// NewAdopt asks for the ops with which another group takes over queues. The queues get a new number
+// in that group: see QueueCounts.Number.
 func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }

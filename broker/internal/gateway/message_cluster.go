@@ -5,12 +5,13 @@ import (
 	"strings"
 )
 
-// This file has the constructors and readers of the messages that package cluster uses. They have no group.
+// This file has the constructors and readers of the messages that package cluster uses. These
+// messages belong to no group.
 
 // Applied is a broker's progress in the topology's log, and its view of the cluster.
 type Applied struct {
-	// Index is the last entry that the broker has applied. If a queue was relocated at or before the
-	// entry Flushed, the broker has no publish in flight to the queue's former group.
+	// Index is the last entry that the broker has applied. Flushed is an index too: if a queue was
+	// relocated at or before it, the broker has no publish in flight to the queue's former group.
 	Index, Flushed uint64
 	// Phase is the broker's cluster.Phase, and FormatLevel is the highest level that it can read.
 	Phase, FormatLevel uint64
@@ -31,8 +32,8 @@ func (m *Message) Applied() Applied {
 	return a
 }
 
-// NewWiped tells the receiver, which runs as incarnation, that it has lost its data. members is empty
-// below format level 1.
+// NewWiped tells the receiver that it has lost its data. incarnation is the receiver's current
+// incarnation. members is empty below format level 1.
 func NewWiped(incarnation uint64, copies, groups int, members []byte) *Message {
 	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(copies), m: uint64(groups), data: members}
 }

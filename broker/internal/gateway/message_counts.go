@@ -12,7 +12,7 @@ type QueueTraffic struct {
 	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck uint64
 }
 
-// QueueCounts are the ready and unacked messages of a queue, its consumers and its
+// QueueCounts holds a queue's numbers of ready messages, unacked messages and consumers, and its
 // traffic.
 type QueueCounts struct {
 	Ready, Unacked uint64
@@ -31,7 +31,7 @@ type QueueCounts struct {
 // so that a later release can add more values.
 const countFields = 13
 
-// NewCount asks for a queue's counts, including all earlier submissions: see Session.AfterReadIndex.
+// NewCount asks for a queue's counts. They reflect all earlier submissions: see Session.AfterReadIndex.
 func NewCount(q entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, Queue: q, numbers: []uint64{uint64(q)}, m: countFields}
 }

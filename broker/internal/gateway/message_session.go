@@ -10,8 +10,8 @@ import (
 // This file has the constructors and readers of a session's messages, except for its calls.
 // Client.toLeader and Session.Send add Group and Term.
 
-// NewHello opens a session. greeting counts the Client's greetings. The field n asks a leader of
-// release 0.2.0 for inline bodies.
+// NewHello opens a session. A MsgHello is also called a greeting, and the Client numbers its
+// greetings. The field n asks a leader of release 0.2.0 for inline bodies.
 func NewHello(session entry.SessionID, greeting uint64) *Message {
 	return &Message{Kind: MsgHello, Session: session, seq: greeting, n: 1}
 }
@@ -29,7 +29,7 @@ func NewResumed(greeting uint64, paused bool) *Message {
 func (m *Message) greeting() uint64 { return m.seq }
 func (m *Message) paused() bool     { return m.n != 0 }
 
-// NewNotLeader tells a Client to wait for a leader, or to greet this one again.
+// NewNotLeader tells a Client to wait for a leader, or to send MsgHello to this leader again.
 func NewNotLeader(g entry.GroupID, term uint64) *Message {
 	return &Message{Kind: MsgNotLeader, Group: g, Term: term}
 }

@@ -29,7 +29,7 @@ var (
 	someCopy        = NewCopy(2, 3, someCopyRequest)
 )
 
-// examples has a message from each constructor, by its name in testdata/messages.txt.
+// examples has a message from each constructor. The keys are the names in testdata/messages.txt.
 var examples = map[string]*Message{
 	"hello":                NewHello(7, 2),
 	"hello-reply":          NewHelloReply(2),

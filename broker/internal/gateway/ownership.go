@@ -30,21 +30,21 @@ func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived,
 	return c.mu.ownerships.of(key, message, arrived, now)
 }
 
-// maxRefusals is the number of epochs for which refusals are kept. A delivery can wait through
-// several pauses if its AMQP client doesn't read from the socket.
+// maxRefusals is the number of epochs for which the leader's refusals of claims are kept. A delivery
+// can wait through several pauses if its AMQP client doesn't read from the socket.
 const maxRefusals = 16
 
-// ownerships records the claims to unacked messages that the Client made after pauses and that a
-// leader refused.
+// ownerships records the claims that a leader refused. After a pause, the Client resumes its session
+// and claims its channels' unacked messages. Each pause starts a new epoch.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
-	// partial holds the refusals received since epoch, including refusals from greetings that were
-	// never fully answered. Each refusal keeps its own epoch. Example: the Client claims messages 1
-	// and 2 in epoch 1. The leader refuses 1, and then the broker is paused again. The greeting in
-	// epoch 2 claims only 2. Message 1 may have been delivered again in between, and the refusal from
-	// epoch 1 must not apply to that delivery.
+	// partial holds the refusals received since the field epoch last changed, including those from
+	// resumes that the leader never fully answered. Each refusal keeps its own epoch. Example: the
+	// Client claims messages 1 and 2 in epoch 1. The leader refuses message 1, and then the broker is
+	// paused again. In epoch 2 the Client claims only message 2. Message 1 may have been delivered again
+	// in between, and the refusal from epoch 1 must not apply to that delivery.
 	partial  []refusals
-	finished []refusals // ascending
+	finished []refusals // in ascending order of epoch
 }
 
 // refusals holds the claims that a leader refused in one epoch.

@@ -35,9 +35,9 @@ func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	}
 }
 
-// Regression test: a message was refused during an unfinished greeting, and delivered to the same
-// consumer again before the next pause. The new delivery was treated as reassigned, so no consumer
-// ever got it.
+// Regression test: the leader refused a claim to a message, but a second pause interrupted that
+// resume. Before the second pause, the leader had delivered the message to the same consumer again.
+// The Client treated the new delivery as reassigned, so no consumer ever got the message.
 func TestRefusalFromUnfinishedGreetingSparesLaterDeliveries(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}

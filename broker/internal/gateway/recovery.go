@@ -27,7 +27,7 @@ type recovery struct {
 	// suspect is the previous leader, if it fell silent.
 	suspect      string
 	suspectUntil time.Time
-	// deferred runs when the recovery is over.
+	// deferred holds the functions to run when the recovery is over.
 	deferred []func()
 }
 
@@ -42,7 +42,7 @@ func (srv *Server) Suspect(broker string) {
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
-	r.neverReached = srv.peers.NeverReached() // Call this before living, so that a broker reached in between is in both lists.
+	r.neverReached = srv.peers.NeverReached() // Call this before srv.living, so that a broker reached between the calls is in both lists.
 	for _, broker := range slices.Concat(r.neverReached, srv.living()) {
 		r.awaited[broker] = true
 	}
@@ -60,9 +60,9 @@ func (srv *Server) stopAwaiting(broker string) {
 
 // Recovering reports whether deliveries must wait, for one of these reasons:
 //   - Another broker may have become leader, and the barrier is not committed yet.
-//   - A session has not resumed, or its resubmissions are not applied yet. Otherwise a message with
-//     a pending ack could go to another consumer, or an old requeue could take a message from its
-//     new consumer.
+//   - A session has not resumed, or its resubmissions are not applied yet. Without this wait, a
+//     message with a pending ack could go to another consumer, or an old requeue could take a
+//     message from its new consumer.
 //   - The Handler must commit ops first.
 func (srv *Server) Recovering() bool {
 	return srv.loop.BarrierPending() || srv.awaitingSessions() || !srv.handler.PrepareDispatch()
@@ -90,9 +90,9 @@ func (srv *Server) awaitingSessions() bool {
 	return len(r.awaited) > 0
 }
 
-// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions named in the log
-// have resumed. Until then a missing session may belong to such a broker: a leader that restarts
-// and is re-elected may not have reached every live broker yet.
+// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions that the log
+// lists have resumed. Until then a missing session may belong to such a broker: a leader that
+// restarts and is re-elected may not have reached every live broker yet.
 func (srv *Server) giveUpNeverReached() {
 	r := &srv.recovery
 	if len(r.neverReached) == 0 || !srv.handler.AllSessionsKnown() {
@@ -106,7 +106,7 @@ func (srv *Server) giveUpNeverReached() {
 	r.neverReached = nil
 }
 
-// alive reports whether a broker was heard recently enough to keep waiting for its session.
+// alive reports whether a broker was heard from so recently that the leader still waits for its session.
 func (srv *Server) alive(broker string, now time.Time) bool {
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }
@@ -137,8 +137,8 @@ func (srv *Server) runDeferred() {
 	}
 }
 
-// othersResumed reports whether all awaited sessions are in the state contesting. They then wait
-// only for one another.
+// othersResumed reports whether all awaited sessions are in the state "contesting": they have
+// resumed, but their claims are not decided yet. They then wait only for one another.
 func (srv *Server) othersResumed() bool {
 	srv.awaitingSessions()
 	for broker := range srv.recovery.awaited {

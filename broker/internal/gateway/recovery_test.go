@@ -63,7 +63,7 @@ func TestNothingIsDeliveredWhileABarrierIsPending(t *testing.T) {
 }
 
 // Regression test: one paused broker stalled the consumers of all brokers for a second, because the
-// leader waited for its session until the link timed out.
+// new leader waited for the paused broker's session until the link timed out.
 func TestRecoveryWaitsBrieflyForSilentFormerLeader(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
@@ -84,7 +84,7 @@ func TestRecoveryWaitsBrieflyForSilentFormerLeader(t *testing.T) {
 	wait(SuspectTimeout-1, true)
 	wait(1, false)
 
-	// Other brokers get the usual timeout, and the suspicion doesn't carry into the next term.
+	// Other brokers get the usual timeout, and b2 is no longer a suspect in the next term.
 	srv.Follow()
 	srv.Suspect("b2")
 	srv.Lead()
@@ -161,12 +161,12 @@ func TestRecoveryWaitsForResubmissions(t *testing.T) {
 	}
 	l.Round() // This applies the resubmission.
 	if srv.Recovering() {
-		t.Error("the leader still waits for a resumed session or a dead broker")
+		t.Error("Recovering is true, want false: the only awaited sessions have resumed or belong to a dead broker")
 	}
 }
 
-// Regression test: a Client was not told to resume when its session's backlog overflowed. Unless the
-// Client happened to send more, the session was dismissed after 5 s.
+// Regression test: the Server did not tell a Client to resume when its session's backlog overflowed.
+// Unless the Client happened to send another message, the Server dismissed the session after 5 s.
 func TestBacklogOverflowTellsClientToResume(t *testing.T) {
 	l := newTestLoop(time.Now)
 	l.Round()
@@ -203,7 +203,7 @@ type incompleteHandler struct {
 func (h *incompleteHandler) AllSessionsKnown() bool { return !h.missing }
 
 // Regression test: a leader restarted and was re-elected before it had reached one of the brokers.
-// It redelivered messages that this broker's clients had acked.
+// It redelivered messages that the clients of the unreached broker had acked.
 func TestRecoveryWaitsForUnreachedBroker(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })

@@ -10,12 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Result is the outcome of a submission. A weak Result only reports that the weak quorum is reached;
-// a second Result follows when the submission is applied.
+// Result is the outcome of a submission. A submission with a weak ack quorum (less than a majority)
+// may get two Results. The first only reports that this quorum is reached, and the second follows
+// when the submission is applied.
 type Result struct {
 	Seq    uint64
 	Index  uint64 // the entry that applied the submission; 0 if not applied
-	failed string // why it was refused; "" if it was not
+	failed string // why the submission was refused; "" if it was not
 	ops    []byte // the ops' results; the encoding depends on the kind of group
 }
 

@@ -45,7 +45,7 @@ type Peers interface {
 	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's copy of the group.
 	TellCommits(to string)
-	// HasMember reports whether a raft id is a member of the group, or its vote may still be needed.
+	// HasMember reports whether a raft id is a member of the group, or whether its vote may still be needed.
 	HasMember(id uint64) bool
 	// Needed returns the raft ids of this broker and of the other members that the group can't do without.
 	Needed() []uint64
@@ -85,8 +85,8 @@ func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for an f that handles m. A request for counts leaves a quiescent loop
-// quiescent, because monitoring sends such a request every few seconds.
+// OnLoopFor is like OnLoop, for a function f that handles m. A request for counts does not end the
+// loop's quiescence, because monitoring sends such a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() {
 		return srv.loop.CallReadOnly(f)
@@ -94,8 +94,8 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	return srv.loop.Call(f)
 }
 
-// Receive handles a message from a broker's Client. send sends a reply, and returns false if the
-// reply is lost. It must not block.
+// Receive handles a message from a broker's Client. The function send sends a reply, and returns
+// false if the reply is lost. That function must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
@@ -119,8 +119,8 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	case len(s.backlog) < maxBacklog:
 		s.backlog = append(s.backlog, m)
 	default:
-		// Without an answer the Client would wait for SuspendTimeout if it has nothing
-		// more to send.
+		// Tell the Client to resume. Without this answer, a Client that has nothing more to send
+		// would wait for SuspendTimeout.
 		s.Send(NewNotLeader(srv.group, s.term))
 		srv.suspend(s)
 	}
@@ -205,7 +205,7 @@ func (srv *Server) suspend(s *Session) {
 // BrokerLost dismisses the session of an unreachable broker. It first commits an entry, so that a
 // leader that is itself cut off dismisses no session. A broker that is reachable again by then
 // keeps its messages. If the commit took longer than SuspectTimeout, several links were broken and
-// the broker may be about to reconnect, so it gets AliveTime to resume.
+// the broker may be about to reconnect. The broker is then given AliveTime to resume its session.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

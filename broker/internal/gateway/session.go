@@ -26,12 +26,12 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // the greeting number for the answer to MsgResumed
-	backlog  []*Message // messages received in the states applying and contesting
-	// claims holds a resuming session's deferred Messages: its first claim to possibly reassigned
-	// deliveries, and the Messages for the Handler that follow.
+	greeting uint64     // the number of the Client's MsgHello, which the answer to MsgResumed repeats
+	backlog  []*Message // messages received in the states "applying" and "contesting"
+	// claims holds a resuming session's deferred Messages: its first claim to deliveries that may have
+	// gone to other consumers, and all later Messages for the Handler.
 	claims []*Message
-	// refused are the answers to claims that were turned down, sent when the session is ready.
+	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
 	results []Result // results to send at the end of this round
 	data    any
@@ -98,7 +98,7 @@ func (s *Session) serve(m *Message) {
 		}
 		srv.loop.After(s.finishResume)
 	case MsgTransfer:
-		srv.loop.Flush() // Otherwise Clients would have to resend lingering submissions to the next leader.
+		srv.loop.Flush() // Without the flush, Clients would have to resend lingering submissions to the next leader.
 		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
 	case MsgHasMember:
 		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
@@ -160,15 +160,15 @@ func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges [
 }
 
 // Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
-// more is sent until the Client has resumed. Otherwise credit for later deliveries could, for
-// example, be mistaken for credit for the lost ones.
+// more is sent until the Client has resumed. If sending went on, the leader could, for example,
+// mistake credit for later deliveries for credit for the lost deliveries.
 func (s *Session) Send(m *Message) {
 	if s.gone() {
 		return
 	}
 	m.Group, m.Term = s.server.group, s.term
 	if len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, func(b []byte) bool { return b == nil })) {
-		s.server.peers.TellCommits(s.broker) // That broker must apply an entry before it can read the body.
+		s.server.peers.TellCommits(s.broker) // The Client's broker must apply an entry before it can read the body.
 	}
 	if !s.send(m) {
 		s.server.suspend(s)
@@ -181,7 +181,7 @@ func (s *Session) Reply(call, reply *Message) {
 	s.Send(reply)
 }
 
-// Deliver sends deliveries, and attaches this round's results so far. These are mostly the results
+// Deliver sends deliveries, and attaches the results of this round so far. These are mostly the results
 // of the acks that made room for the deliveries.
 func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
 	s.Send(NewDeliver(deliveries, bodies, s.results))
@@ -198,8 +198,9 @@ func (s *Session) submit(m *Message) {
 	s.server.loop.Submit(sub)
 }
 
-// report passes a submission's outcome to the Client. A local Client gets it at once, a remote Client
-// with the round's other results. The zero Outcome means that a weak quorum is reached.
+// report passes a submission's outcome to the Client. A local Client gets it at once. A remote Client
+// gets it with the round's other results. The zero Outcome means that a weak quorum (an ack quorum
+// with fewer copies than a commit needs) is reached.
 func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	switch {
 	case o.Err == raftgroup.ErrNotLeader: // The Client submits it again to the next leader.
@@ -210,9 +211,9 @@ func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	}
 }
 
-// AfterReadIndex runs f once this broker's leadership at the time of the call is confirmed, and all
-// earlier commits and submissions are applied. If the session is no longer served by then, f is
-// dropped and the Client retries.
+// AfterReadIndex runs f once two things hold: it is confirmed that this broker was the leader at the
+// time of the call, and all earlier commits and submissions are applied. If the session is no longer
+// served by then, f is dropped and the Client retries.
 func (s *Session) AfterReadIndex(f func()) {
 	s.server.loop.AfterReadIndex(func() {
 		if s.Served() {

@@ -36,7 +36,8 @@ type State struct {
 	failed   chan error
 }
 
-// New returns the state of a starting broker. It keeps the values of ctx, but doesn't end with it.
+// New returns the state of a starting broker. The state's context keeps the values of ctx, but is not
+// cancelled when ctx is.
 func New(ctx context.Context) *State {
 	s := &State{failed: make(chan error, 1)}
 	s.context, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -119,14 +120,14 @@ func (s *State) SetCluster(c *cluster.Cluster) { s.cluster.Store(c) }
 // Cluster returns the broker's cluster, or nil before it has started.
 func (s *State) Cluster() *cluster.Cluster { return s.cluster.Load() }
 
-// cutOffTimeout is how long a client's method waits at a broker that has lost the majority. The
-// other brokers may be back in a moment.
+// cutOffTimeout is how long a client's AMQP method waits on a broker that has lost the majority. The
+// method does not fail at once, because the other brokers may be back in a moment.
 const cutOffTimeout = 3 * time.Second
 
 var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
 
-// CutOff returns an error that names the unreachable brokers if this broker has no majority, and so
-// can't change anything. Otherwise it returns nil.
+// CutOff returns an error if this broker has no majority, and so can't change anything. The error
+// lists the unreachable brokers. With a majority, CutOff returns nil.
 func (s *State) CutOff() error {
 	c := s.Cluster()
 	if c == nil || !c.LacksMajority(entry.Topology) {
@@ -141,8 +142,8 @@ func (s *State) CutOff() error {
 	return fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
 }
 
-// CallContext bounds how long a client's method may wait for other brokers. Its cause says
-// why it ended.
+// CallContext returns a context that limits how long a client's method may wait for other brokers.
+// The context's cause says why it ended.
 func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, gateway.CallTimeout, errTooLong)

@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// filesOfLog is the most file descriptors that the log, the directory and the listeners use.
-	// filesOfPeer is the most that the links to one other broker use.
+	// filesOfLog is the maximum number of file descriptors that the log, the directory and the
+	// listeners use. filesOfPeer is the maximum for the links to one other broker.
 	filesOfLog, filesOfPeer = 192, 32
 	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
 	// fewestByMemory is the number of connections that is allowed even with very little memory.
 	fewestByMemory = 1024
-	// maxHTTPSockets exceeds the number of sockets that the HTTP server keeps, so it can choose which to close.
+	// maxHTTPSockets exceeds the number of sockets that the HTTP server keeps, so that the server can
+	// choose which ones to close.
 	maxHTTPSockets = 272
 )
 
@@ -26,8 +27,8 @@ type Limits struct {
 	HTTP        int
 }
 
-// ShareFiles shares this process's file descriptors among its log, its peers and clients. memory is
-// the broker's limit in bytes. wanted is the configured number of connections, or 0.
+// ShareFiles divides this process's file descriptors among its log, its peers and its clients. memory
+// is the broker's memory limit in bytes. wanted is the configured number of connections, or 0.
 func ShareFiles(peers int, memory int64, wanted int) (Limits, error) {
 	const usualLimit = 1024 // for systems that don't report one
 	return shareFiles(cmp.Or(uint64(max(machine.FileLimit(), 0)), usualLimit), peers, memory, wanted)

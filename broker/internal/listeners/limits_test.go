@@ -25,7 +25,7 @@ func TestShareFilesDividesDescriptors(t *testing.T) {
 	} {
 		got, err := shareFiles(test.files, test.peers, test.memory, test.wanted)
 		if (err != nil) != test.tooManyWanted || err == nil && got != test.want {
-			t.Errorf("want the result in the case %+v, but shareFiles returned %+v, %v", test, got, err)
+			t.Errorf("case %+v: shareFiles returned %+v, %v; want the result that the case lists", test, got, err)
 		}
 		if own := uint64(got.AMQP + got.HTTP); own >= test.files {
 			t.Errorf("case %+v: no file descriptor is left for the log", test)

@@ -30,7 +30,7 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 		{"configured host", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example"}, "amqp://outside.example:5 amqps://outside.example:6"},
 		{"configured host and port", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example:99"}, "amqp://outside.example:99 amqps://outside.example:6"},
 		{"both addresses configured", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "::1", AdvertiseAMQPS: "[::2]:9"}, "amqp://[::1]:5 amqps://[::2]:9"},
-		{"TLS alone", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
+		{"only the TLS listener is advertised", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
 		{"advertising is turned off", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
 	} {
 		s := Set{config: Config{

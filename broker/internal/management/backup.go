@@ -46,10 +46,10 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// backupError marks a damaged backup as invalid input.
+// backupError marks the error for a damaged backup as invalid input.
 func backupError(err error) error {
 	damaged := backup.IsFault(err)
-	if errors.Is(err, backups.ErrStopped) { // Keep only the text: ErrRefused would promise that nothing has changed.
+	if errors.Is(err, backups.ErrStopped) { // Keep only the text: a wrapped ErrRefused would promise that nothing has changed.
 		err = errors.New(strings.TrimPrefix(err.Error(), backups.ErrStopped.Error()+": "))
 	}
 	if damaged {

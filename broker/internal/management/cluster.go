@@ -145,8 +145,8 @@ func memberOf(members *topology.Members, name string) (number uint64, state stri
 	return 0, "", false
 }
 
-// Transfer implements admin.Source. It works on every broker: the leader is
-// asked through the gateway.
+// Transfer implements admin.Source. It works on every broker, because it asks the leader through the
+// gateway.
 func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	if err := s.notServing(); err != nil {
 		return err
@@ -173,8 +173,8 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	return nil
 }
 
-// Replace implements admin.Source. It returns once the new broker has joined all of its groups that
-// this broker knows of. It does not wait for the data to be copied.
+// Replace implements admin.Source. It returns once the new broker has joined all of its groups, as
+// far as this broker knows them. It does not wait for the data to be copied.
 func (s *Source) Replace(ctx context.Context, name string) error {
 	if err := s.notServing(); err != nil {
 		return err

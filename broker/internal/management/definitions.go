@@ -20,7 +20,7 @@ func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (ht
 	done, err := s.Definitions.Import(ctx, d, definitions.Options{By: by})
 	var full *amqp.Error
 	switch {
-	case errors.Is(err, httpapi.ErrInvalid), errors.Is(err, httpapi.ErrRefused): // These are final, even after a timeout.
+	case errors.Is(err, httpapi.ErrInvalid), errors.Is(err, httpapi.ErrRefused): // These errors are returned unchanged, even after a timeout.
 	case errors.As(err, &full):
 		err = fmt.Errorf("%w: %s", httpapi.ErrRefused, full.Text)
 	case err != nil && ctx.Err() != nil:

@@ -14,7 +14,7 @@ func (s *Source) Policies() []topology.Policy { return read(s, (*topology.State)
 
 func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
 	if problem := topology.CheckPolicy(&p); problem != "" {
-		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, "Validation failed\n\n"+problem+"\n") // RabbitMQ's words.
+		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, "Validation failed\n\n"+problem+"\n") // RabbitMQ uses the same text.
 	}
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p); err != nil {
 		return false, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)

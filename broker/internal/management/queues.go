@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Queues returns the queues unsorted. Sorting under the topology's lock would block changes, and
-// the publishers that wait behind them.
+// Queues returns the queues unsorted. Sorting under the topology's lock would block changes to the
+// topology, and also the publishers that wait behind those changes.
 func (s *Source) Queues() []httpapi.Queue {
 	records := read(s, (*topology.State).UnsortedQueues)
 	if s.Life.Ready() {
@@ -113,7 +113,8 @@ func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	})
 }
 
-// describeWith is like describe. It calls count once per group, concurrently.
+// describeWith is like describe, but gets the counts from the function count. It calls that function
+// once per group, concurrently.
 func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []httpapi.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
@@ -190,7 +191,7 @@ func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []httpap
 }
 
 // addMessages adds a group's message counts to q. It divides the bytes in proportion to the ready
-// and unacked counts, because the sizes of these two kinds are not tracked separately.
+// and unacked counts, because the bytes of ready and unacked messages are not tracked separately.
 func addMessages(q *httpapi.Queue, c *gateway.QueueCounts) {
 	if all := c.Ready + c.Unacked; all > 0 {
 		readyBytes := uint64(float64(c.Bytes) * float64(c.Ready) / float64(all))
@@ -214,8 +215,8 @@ func (s *Source) home(id entry.GroupID) (leader string, members []string) {
 	return leader, members
 }
 
-// stateOf returns a queue's state in RabbitMQ's words. A leader without a majority confirms
-// nothing.
+// stateOf returns a queue's state in RabbitMQ's words. It checks the majority first, because a leader
+// without a majority confirms nothing.
 func stateOf(leader string, members, living []string) string {
 	alive := 0
 	for _, name := range members {

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ClusterWithShares implements admin.Source. It asks the leaders of all groups at once.
+// ClusterWithShares implements admin.Source. It queries the leaders of all groups concurrently.
 func (s *Source) ClusterWithShares() httpapi.Cluster {
 	v := s.Cluster()
 	if !s.isOpen.Load() {
@@ -74,8 +74,8 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	return leaders, needed
 }
 
-// copiesOn counts the queue groups that a broker has a copy of. While a group's copies are
-// rebalanced, they count for their previous brokers.
+// copiesOn counts the queue groups that a broker has a copy of. While a group is being rebalanced,
+// its copies are counted on the brokers that had them before.
 func copiesOn(m *topology.Members, number uint64) (copies int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers

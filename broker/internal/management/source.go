@@ -67,7 +67,7 @@ type Components struct {
 }
 
 // Source implements admin.Source and admin.Authenticator. HTTP is served while the broker starts,
-// so methods must not use Components before Open, or server before Serve.
+// so methods must not use Components before Open is called, or the field server before Serve is called.
 type Source struct {
 	Config
 	Components
@@ -86,7 +86,7 @@ func (s *Source) Open(c Components) {
 	s.isOpen.Store(true)
 }
 
-// Serve gives the source the AMQP server, before the broker is ready.
+// Serve gives the AMQP server to the source. It is called before the broker is ready.
 func (s *Source) Serve(server *amqpserver.Server) {
 	s.server = server
 	s.hasServer.Store(true)
@@ -122,7 +122,7 @@ func (s *Source) notServing() error {
 	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
-// Healthy implements admin.Source, and so do the methods below and in the other files.
+// Healthy implements admin.Source. The methods below and in the other files implement it too.
 func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {

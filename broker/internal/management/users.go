@@ -42,9 +42,9 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// propose submits ops to the topology, and returns the error of the first op. Pass true for creates if
-// the ops create an object, so that the topology's size limit applies. A leader change may lose the
-// result of applied ops. The optional callback found then derives the result from the state.
+// propose submits ops to the topology, and returns the error of the first op. Set "creates" if the ops
+// create an object, so that the topology's size limit applies. A leader change may lose the result of
+// applied ops. In that case the optional callback "found" derives the result from the state.
 func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)
@@ -103,8 +103,8 @@ func (s *Source) DeleteUser(ctx context.Context, name string) error {
 	return s.propose(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
 }
 
-// foundUser derives the result of putting a user. If a demoted user is still an administrator, it
-// was the last one and the op was refused.
+// foundUser derives the result of putting a user. If the op demotes a user who is still an
+// administrator afterwards, that user was the last administrator and the op was refused.
 func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if u := state.User(made.Name); u != nil && u.Manages() && !made.Manages() {

@@ -14,7 +14,7 @@ type Copies interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts its loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
-	// Forget removes a group from the log and records its last position: see
+	// Forget removes a group from the log and records the group's last position: see
 	// replicate.Config.Promised.
 	Forget(g entry.GroupID, reached entry.Position) error
 }
@@ -56,12 +56,12 @@ func (m *Member) openCopy(id entry.GroupID) error {
 	return err
 }
 
-// closeCopy drops this broker's copy of a group after another broker has taken it over. This discards acked
-// entries, so the group must no longer count on the copy. closeCopy therefore stops acking first,
-// and then asks the leader to confirm that this broker is not a member. Otherwise it reopens the
-// copy.
+// closeCopy drops this broker's copy of a group after another broker has taken the copy over. Dropping
+// it discards acked entries, so the group must no longer count on the copy. closeCopy therefore first
+// stops acking entries, and then asks the leader to confirm that this broker is not a member. If the
+// leader does not confirm that, closeCopy reopens the copy.
 func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
-	if err := m.persistMembers(); err != nil { // Otherwise the next start would reopen the copy.
+	if err := m.persistMembers(); err != nil { // With the old members on disk, the next start would reopen the copy.
 		return err
 	}
 	if err := m.checkRemoved(ctx, id); err != nil {

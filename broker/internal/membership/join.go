@@ -30,8 +30,8 @@ type joinRequest struct {
 	Identity uint64 `json:"identity"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
-	// At lists the addresses at which the sender looks for the cluster. They distinguish clusters
-	// that share external NATS servers.
+	// At lists the addresses at which the sender looks for the cluster. These addresses distinguish
+	// clusters that share external NATS servers.
 	At []string `json:"at"`
 	// Member is the raft id of a broker that only asks whether it was removed. If it is set, all
 	// other fields except Name are ignored.
@@ -44,7 +44,7 @@ type joinAnswer struct {
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
 	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
-	// recovered without it.
+	// recovered without the requester.
 	Removed bool `json:"removed,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
 }
@@ -82,8 +82,8 @@ func (l *Link) Join(ctx context.Context, at []string, identity uint64) error {
 	return err
 }
 
-// Answer handles the join request of a broker that has proved that it knows the cluster's
-// secret. It returns nil to let another broker answer.
+// Answer handles a join request. The sender has already proved that it knows the cluster's secret.
+// Answer returns nil to let another broker answer.
 func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	var r joinRequest
 	var answer joinAnswer

@@ -43,7 +43,7 @@ func NewLink(data string, c backbone.Config) *Link {
 // Config returns the current settings.
 func (l *Link) Config() backbone.Config { return *l.config.Load() }
 
-// AcceptSecret lets other brokers log in with next as well as with this broker's own secret.
+// AcceptSecret lets other brokers log in with the secret "next" as well as with this broker's own.
 func (l *Link) AcceptSecret(next string) {
 	if next == l.Config().Secret {
 		next = ""
@@ -69,7 +69,7 @@ func (m *Member) Connect(ctx context.Context) error {
 }
 
 // Open lets other brokers join this single broker, and persists the settings for the next
-// start. clients are the URLs to advertise from now on.
+// start. "clients" holds the URLs to advertise to clients from now on.
 func (m *Member) Open(ctx context.Context, o httpapi.Opening, clients []string) error {
 	_, _, err := net.SplitHostPort(o.Backbone)
 	switch {
@@ -132,8 +132,8 @@ func (m *Member) AnnounceAddress(ctx context.Context) {
 }
 
 // warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It
-// resolves names, because a machine's own name often resolves to loopback. The mix is not an error,
-// since there may be a tunnel.
+// resolves names, because a machine's own name often resolves to loopback. Such a mix of addresses is
+// not an error, since the brokers may be connected through a tunnel.
 func (m *Member) warnOfLoopback() {
 	if m.Link.Config().NATS != "" {
 		return

@@ -27,9 +27,9 @@ const (
 // requests for them. It stops if the broker comes back, so a broker that was briefly cut off keeps
 // its queues.
 //
-// Only the topology's leader deletes, because another broker may merely have lost its own link.
-// Nothing is deleted while some broker still reaches the lost one. Nothing is deleted without a
-// majority either: the deletion would commit just when the brokers are back with their queues.
+// Only the topology's leader deletes the queues, because any other broker may merely have lost its own
+// link. Nothing is deleted while some broker still reaches the lost one. Nothing is deleted without a
+// majority either: the deletion would commit only when the brokers are back, with their queues.
 func (m *Member) DeleteMemoryQueues(name string) {
 	for lost, gone := time.Now(), false; !m.Cluster.Trusted(name); {
 		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the broker may reconnect just after the others.
@@ -54,7 +54,7 @@ func (m *Member) DeleteMemoryQueues(name string) {
 }
 
 // hasEnded reports whether a broker's backbone address refuses connections. A refusal shows that
-// the process has exited, rather than being unreachable or paused.
+// the process has exited, and is not merely unreachable or paused.
 func (m *Member) hasEnded(name string) bool {
 	if m.Link.Config().NATS != "" {
 		return false

@@ -80,7 +80,8 @@ func (m *Member) persistMembers() error {
 	return m.KeepMembers(members)
 }
 
-// Follow persists the members and aligns this broker's copies whenever the members change.
+// Follow runs until the broker stops. Whenever the members change, it persists them, and opens or closes
+// this broker's copies to match them.
 func (m *Member) Follow() {
 	var retry <-chan time.Time
 	for {

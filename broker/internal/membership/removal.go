@@ -20,8 +20,8 @@ const removalInterval = 3 * time.Second
 
 // WatchRemoval stops this broker if it was removed from its cluster while it was away. The first
 // check runs immediately, because a majority of an abandoned cluster could come back together and
-// serve clients again. ask passes a request to Answer on another broker, and returns nil if no
-// broker replies.
+// serve clients again. The function "ask" passes a request to Member.Answer on another broker, and
+// returns nil if no broker replies.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
 	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
@@ -78,13 +78,13 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	return answer, err
 }
 
-// end fails this broker with cluster.ErrRemoved. It persists the new members, so that the next start knows
-// about the removal.
+// end stops this broker with the fatal error cluster.ErrRemoved. It persists the new members, so that
+// the broker knows about the removal at its next start.
 func (m *Member) end(members *topology.Members) {
 	another := members != nil && slices.ContainsFunc(members.Brokers, func(o topology.Member) bool { return o.Name == m.name && o.State != topology.Removed })
-	if members != nil && !another { // If the name was reused, the next start would mistake itself for the new broker.
+	if members != nil && !another { // If a new broker has reused the name, this broker would mistake itself for that one at its next start.
 		if err := m.KeepMembers(members); err != nil {
-			m.Logger.Warn("can't record that this broker was removed", "err", err) // The next start asks the others.
+			m.Logger.Warn("can't record that this broker was removed", "err", err) // At its next start the broker asks the others.
 		}
 	}
 	m.Life.Fail(cluster.ErrRemoved)

@@ -29,8 +29,8 @@ type letter struct {
 	body          []byte
 }
 
-// letterTo addresses a message to the queue "to", or to the queue where it last died if "to" is
-// nil. It returns nil if the message can't go there.
+// letterTo addresses a message to the queue "to". If "to" is nil, it uses the queue from which the
+// message was last dead-lettered. It returns nil if the message can't go there.
 func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	l := &letter{to: to, exchange: c.Exchange, key: c.RoutingKey, properties: c.Properties, body: c.Body}
 	var p amqp.Properties
@@ -51,7 +51,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 		return nil
 	}
 	if p.Headers != nil {
-		queueargs.MarkDeaths(p.Headers) // Moving a message counts as republishing, so dying again is not a cycle.
+		queueargs.MarkDeaths(p.Headers) // Moving a message counts as republishing, so dead-lettering it again is not a cycle.
 		l.properties = p.Append(nil)
 	}
 	l.properties = entry.WithBCC(l.properties, c.BCC)
@@ -68,7 +68,7 @@ func lastDeath(headers amqp.Table) amqp.Table {
 	return death
 }
 
-// publishedTo returns the exchange and routing key that a message had before it died.
+// publishedTo returns the exchange and routing key that a message had before it was dead-lettered.
 func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 	exchange, key = c.Exchange, c.RoutingKey
 	if name, ok := death["exchange"].(string); ok {
@@ -83,7 +83,7 @@ func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 }
 
 // append appends the op that enqueues the message. The producer name includes the group, because a
-// relocated queue may reuse an id in another group.
+// relocated queue may reuse a message id in another group.
 func (l *letter) append(ops []byte, from *topology.Queue) []byte {
 	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.Group, uint64(l.id)/sequences)
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)

@@ -29,13 +29,13 @@ var (
 
 // Move is a request to move messages out of a queue.
 type Move struct {
-	User        string // "" for a local operator, which needs no permissions
+	User        string // "" for a local operator, who needs no permissions
 	Vhost, From string
 	Selection
 	Until entry.MessageID   // the last message to move; 0 for the queue's current last message
 	IDs   []entry.MessageID // if not empty, only these messages move; ascending
-	// To is the target queue. With "", each message goes back to the queue in its newest x-death
-	// entry, with the exchange and routing key that it had there.
+	// To is the target queue. If it is "", each message goes back to the queue that its newest x-death
+	// entry lists, with the exchange and routing key from that entry.
 	To string
 }
 
@@ -45,7 +45,7 @@ type Moved struct {
 	Until entry.MessageID // the effective Move.Until
 	Moved int
 	// WithoutQueue counts messages without a target queue; they stay in the source queue. Refused counts
-	// messages whose target was full; they stay too, unless the target dead-lettered them.
+	// messages whose target queue was full; they stay too, unless the target queue dead-lettered them.
 	WithoutQueue, Refused int
 }
 

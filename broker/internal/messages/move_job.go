@@ -21,13 +21,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// moveJob moves a set of claimed messages. It runs to completion even if the caller leaves; otherwise
-// consumers could get messages that are in flight.
+// moveJob moves a set of claimed messages. It runs to completion even if the caller leaves. If it
+// stopped early, consumers could get messages that are still in flight to their target queues.
 type moveJob struct {
 	*Store
 	user     string // see Move.User
 	group    *queuegroup.Group
-	from, to *topology.Queue // to is nil if each message goes back to where it died
+	from, to *topology.Queue // "to" is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
 	term     uint64 // the term in which the messages were claimed
 	died     int    // messages that a full target queue dead-lettered
@@ -47,8 +47,8 @@ type batch struct {
 	letters    []*letter // one for each op, without contents
 }
 
-// errStops is returned when the broker stops while messages are in flight. The broker delivers none
-// of them after that.
+// errStops is returned when the broker stops while messages are in flight. After that, the broker
+// delivers none of those messages.
 var errStops = errors.New("the broker stops")
 
 func (j *moveJob) run() result {
@@ -195,9 +195,10 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 	return batches, nil
 }
 
-// checkRetry returns httpapi.ErrForbidden unless the user may publish with a retried message's exchange and
-// routing key. Both come from x-death, which any publisher can write. A message that moves to a
-// named queue keeps its exchange and key, and is not checked.
+// checkRetry checks a retried message: one that goes back to the queue that dead-lettered it. It returns
+// httpapi.ErrForbidden unless the user may publish with the message's exchange and routing key. Both
+// come from x-death, which any publisher can write. A message that moves to a named queue keeps its
+// exchange and key, and is not checked.
 func (j *moveJob) checkRetry(l *letter) error {
 	if j.to != nil || j.user == "" {
 		return nil

@@ -1,8 +1,9 @@
 // Package messages lets operators browse single messages without changing them, and move them to
 // other queues.
 //
-// The leader of the queue's group does both, one part per request. The caller continues where the
-// last answer ended, at whichever broker leads by then. Brokers keep no state between requests.
+// The leader of the queue's group does both, for one part of the queue per request. The caller
+// continues where the last answer ended, on whichever broker is the leader by then. Brokers keep no
+// state between requests.
 //
 //	Browse   queuegroup.Group.Browse lists the messages; their contents are read from the log
 //	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Group.Claim
@@ -83,7 +84,7 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns up to limit messages of a queue. bytes bounds the length of each body.
+// Browse returns up to "limit" messages of a queue. Each body is cut to at most "bytes" bytes.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive

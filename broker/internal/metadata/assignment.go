@@ -9,7 +9,7 @@ import (
 )
 
 // assignments holds the groups chosen for queues that this broker is declaring and may not have
-// registered yet. Without it, queues declared concurrently would all go to the same group.
+// registered yet. Without this record, queues declared concurrently would all go to the same group.
 type assignments struct {
 	mu     sync.Mutex
 	queues map[entry.QueueID]entry.GroupID
@@ -17,17 +17,17 @@ type assignments struct {
 
 // assign chooses the group of a new queue. The caller must call done once the queue is registered or
 // the declare has failed. A queue tied to its broker or connection goes to the in-memory group. For
-// other queues the locator decides:
+// other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
-//   - none: like "client-local", unless that group has many more queues than the emptiest
+//   - no locator: like "client-local", unless that group has many more queues than the emptiest group
 //
-// The default is a compromise. With clients and leader on one broker, a message crosses the network
-// half as often. But one broker should not lead every queue that a deployment declares over a
-// single connection.
+// The default is a compromise. If the clients and the leader are on one broker, a message crosses the
+// network half as often. But if a deployment declares all its queues over a single connection, one
+// broker should not lead them all.
 //
 // Two brokers that declare at the same time may choose the same group; asking the topology's leader
-// first would cost each declare a round trip. O(groups + pending declares).
+// first would cost each declare a round trip. assign takes O(groups + pending declares) time.
 func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if queueargs.InMemory(q) {
 		return m.MemoryGroup(), func() {}

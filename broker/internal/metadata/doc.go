@@ -11,8 +11,8 @@
 //  1. The topology applies the policy and lists the queues that it affects (topology/policy.go).
 //  2. replica.Apply passes them to Store.applyPolicies (policies.go).
 //  3. queueargs.Settings merges each queue's arguments with its policies.
-//  4. The leader of the queue's group proposes the settings if they differ (Group.ApplyPolicies in
-//     package queuegroup). A new leader and Reconcile compare them again.
+//  4. The leader of the queue's group proposes the merged settings if they differ from the current
+//     ones (Group.ApplyPolicies in package queuegroup). A new leader and Reconcile repeat that check.
 //
 // # Which group has a queue?
 //
@@ -32,8 +32,8 @@
 // and once a minute on each group's leader.
 //
 // If a broker can't unregister a queue because the topology has no majority, it retries later,
-// provided that the group still lacks the queue: see removals.
+// provided that the queue is still absent from its group: see the type removals.
 //
 // A queue that is deleted along with its vhost, connection or broker leaves the registry first.
-// Every broker then drops it from the groups that it leads.
+// Every broker then drops the queue from the groups that the broker leads.
 package metadata

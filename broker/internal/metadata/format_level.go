@@ -30,7 +30,7 @@ func (r *replica) raiseFormatLevel() {
 func (r *replica) propose(ops []byte, done func()) {
 	r.proposing.Store(true)
 	// Submit through the gateway. The loop's own submissions have no session, so the topology would
-	// drop any whose number an earlier leader has used.
+	// drop one as a duplicate if an earlier leader had used the same sequence number.
 	r.store.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
 		Ops: ops,
 		Done: func(o raftgroup.Outcome) {

@@ -19,7 +19,7 @@ func TestNothingIsAddedToAFullTopology(t *testing.T) {
 		if err := m.awaitRoom(t.Context(), 0); (err != nil) != c.full {
 			t.Errorf("limit %d: awaitRoom returned %v, want an error: %v", c.limit, err, c.full)
 		} else if c.full && !strings.HasPrefix(err.Error(), "406 PRECONDITION_FAILED - topology limit in cluster (100 bytes) is reached") {
-			t.Error(err)
+			t.Errorf("awaitRoom returned %v, want PRECONDITION_FAILED for the topology limit of 100 bytes", err)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestTopologyGrowthWaitsForAMemoryAlarmToEnd(t *testing.T) {
 		}
 		m.SetMemoryAlarm(true)
 		if err := m.awaitRoom(t.Context(), 0); err == nil || time.Since(began) != time.Second+alarmTimeout {
-			t.Errorf("a lasting alarm: awaitRoom returned %v after %v, want an error after alarmTimeout more", err, time.Since(began))
+			t.Errorf("a lasting alarm: awaitRoom returned %v after %v, want an error after 1s plus alarmTimeout", err, time.Since(began))
 		}
 		m.SetMemoryAlarm(false)
 		if err := m.awaitRoom(t.Context(), 0); err != nil {

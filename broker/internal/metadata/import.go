@@ -14,13 +14,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// maxMade bounds the queues of one submission to a group.
+// maxMade is the maximum number of queues that one submission creates or deletes in a group.
 const maxMade = 1000
 
 // Import applies a set of ops atomically, including ops that register queues. It assigns ids and
-// groups to the queues, calls ops to encode the changes, and creates the queues in their groups
-// before it submits the ops, like DeclareQueue. size estimates the memory that the new objects
-// need.
+// groups to the queues, and calls the function "ops" to encode the changes. Like DeclareQueue, it
+// creates the queues in their groups before it submits the ops. "size" is an estimate of the memory
+// that the new objects need.
 //
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
 // error although the ops took effect.
@@ -40,7 +40,7 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	}
 	results, err := m.Change(ctx, all)
 	if err != nil {
-		return nil, err // The outcome is unknown. The sweep removes unregistered queues.
+		return nil, err // The outcome is unknown. Reconcile later removes any queues that were not registered.
 	}
 	var unregistered []*topology.Queue
 	m.View(func(s *topology.State) {
@@ -85,7 +85,7 @@ func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
 	})
 }
 
-// dropMade removes queues that were never registered from their groups.
+// dropMade deletes queues from their groups. The queues were created there, but never registered.
 func (m *Store) dropMade(queues []*topology.Queue) {
 	_ = m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
@@ -97,7 +97,7 @@ func (m *Store) dropMade(queues []*topology.Queue) {
 	})
 }
 
-// eachPart splits the queues by group and calls fn with at most maxMade at a time.
+// eachPart splits the queues by group and calls fn with at most maxMade queues at a time.
 func (m *Store) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {

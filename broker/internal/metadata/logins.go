@@ -17,9 +17,10 @@ import (
 
 const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
-	// login from the address waits for one of maxGuesses turns. A correct password ends its turn at
-	// once, and a wrong one after guessPause. Correct passwords can't skip the wait: a guesser
-	// would treat a late answer as a refusal, and try the next password.
+	// login from the address waits for a turn; at most maxGuesses logins have a turn at a time. A login
+	// with a correct password ends its turn at once, and any other login ends it after guessPause. Correct
+	// passwords must wait too. If they did not, a guesser could treat any late answer as a refusal,
+	// and try the next password.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
@@ -62,9 +63,10 @@ type logins struct {
 	waiting  int
 }
 
-// Authenticate checks a user's password, and that guest connects from loopback. If the address has
-// sent too many wrong passwords, it first waits for a turn or until ctx ends. Errors are marked
-// with base.Logged, and wrap base.ErrLoginUnchecked if the password was not checked.
+// Authenticate checks a user's password. It also checks that the user "guest" connects from loopback.
+// If the address has sent too many wrong passwords, Authenticate first waits until the login gets a
+// turn or ctx ends. Errors are marked with base.Logged, and wrap base.ErrLoginUnchecked if the
+// password was not checked.
 func (m *Store) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
 	from := networkOf(remote)
 	endTurn, err := m.logins.awaitTurn(ctx, from, user)
@@ -196,7 +198,7 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 }
 
 // makeRoom shrinks a full table. It drops addresses that have regained all their free guesses, then
-// arbitrary addresses until half remain. It costs O(maxGuessers), amortized O(1) per new address.
+// arbitrary addresses until half remain. It costs O(maxGuessers), which is amortized O(1) per new address.
 func (l *logins) makeRoom() {
 	if l.guessers == nil {
 		l.guessers = make(map[netip.Prefix]*guesser)

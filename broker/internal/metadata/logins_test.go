@@ -35,7 +35,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 				for time.Now().Before(ended) {
 					err := m.Authenticate(t.Context(), "guest", "wrong", from("127.0.0.1"))
 					if !errors.Is(err, errPassword) {
-						t.Error(err)
+						t.Errorf("a login with a wrong password returned %v, want errPassword", err)
 					}
 					if time.Now().Before(ended) {
 						guesses.Add(1)
@@ -117,7 +117,7 @@ func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) != guessPause {
-			t.Errorf("got %v after %v, want a login after %v", err, time.Since(began), guessPause)
+			t.Errorf("a valid login returned %v after %v, want success after %v", err, time.Since(began), guessPause)
 		}
 	})
 }

@@ -28,9 +28,9 @@ func (m *Store) Members() (members *topology.Members) {
 // ErrNoMembers is returned before format level 1.
 var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
 
-// ChangeMembers replaces the members with the result of change. After a concurrent update it calls
-// change again. If change returns nil or an error, ChangeMembers changes nothing and returns that
-// error.
+// ChangeMembers replaces the members with the result of the function "change". After a concurrent
+// update it calls the function again. If the function returns nil members or an error, ChangeMembers
+// changes nothing and returns the function's error.
 func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
 	for {
 		known := m.Members()
@@ -55,7 +55,8 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Rebalanced records that a queue group led here has reached its new placement, the brokers numbered in at.
+// Rebalanced records that a queue group that this broker leads has reached its new placement. "at"
+// holds the numbers of the brokers in that placement.
 func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
@@ -85,8 +86,8 @@ func (r *replica) noteMembers() {
 	}
 }
 
-// alignMembers proposes the next update or rebalancing step for the members, if this broker leads
-// the topology.
+// alignMembers proposes the next update of the members, or the next rebalancing step, if this broker
+// leads the topology.
 func (r *replica) alignMembers() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() < 1 || r.proposing.Load() {
 		return

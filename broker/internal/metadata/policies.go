@@ -12,9 +12,9 @@ import (
 )
 
 // A queue's group needs the settings that policies give the queue. The group's leader updates them
-// when the topology changes, when it becomes leader, and at each sweep.
+// when the topology changes, when it becomes leader, and at each sweep (a periodic run of Reconcile).
 
-// applyPolicies applies the queues' current policy settings in the groups led here.
+// applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {

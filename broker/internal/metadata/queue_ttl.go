@@ -26,9 +26,9 @@ func (m *Store) Expired(id entry.QueueID) {
 	})
 }
 
-// Deleted is called when a group led here has deleted a queue for a client. The client's broker
-// normally unregisters the queue; Deleted does so in case that broker was cut off. Otherwise
-// publishes to the queue would be dropped until the next sweep.
+// Deleted is called when a group that this broker leads has deleted a queue for a client. The client's
+// broker normally unregisters the queue. Deleted unregisters it too, in case that broker was cut off.
+// If the queue stayed registered, publishes to it would be dropped until the next sweep of Reconcile.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {
 		q := m.queueByID(id)
@@ -38,9 +38,9 @@ func (m *Store) Deleted(id entry.QueueID) {
 	})
 }
 
-// finishExpiries unregisters queues that the group's previous leader expired but did not
-// unregister. Queues are created before they are registered, so a registered queue that the group
-// lacks must have been deleted.
+// finishExpiries unregisters queues that the group's previous leader deleted as expired but did not
+// unregister. Queues are created before they are registered, so a registered queue that is missing
+// from its group must have been deleted.
 func (m *Store) finishExpiries(g *queuegroup.Group) {
 	var left []entry.QueueID
 	m.View(func(s *topology.State) {

@@ -111,8 +111,8 @@ func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
 // consider only ready messages.
 //
 // If ctx ends first, the request is not resent to a later leader. The current leader may still have
-// deleted the queue. A background check then unregisters it, because a registered queue that its
-// group lacks would accept publishes and drop them.
+// deleted the queue. A background check then unregisters the queue, because a queue that is registered
+// but missing from its group would accept publishes and drop them.
 func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
 	ready, err := m.deleteQueue(ctx, q, ifUnused, ifEmpty)
 	if err != nil && ctx.Err() != nil {
@@ -208,7 +208,7 @@ func (m *Store) QueueCounts(ctx context.Context, q *topology.Queue) (ready uint6
 }
 
 // MessageCount returns the number of q's ready and unacked messages. During a relocation, a message
-// in transit may count twice. It is never missed, because the former group is asked first.
+// in transit may be counted twice. No message is missed, because the former group is asked first.
 func (m *Store) MessageCount(ctx context.Context, q *topology.Queue) (uint64, error) {
 	q = m.current(q)
 	former, err := m.formerCounts(ctx, q)
@@ -235,7 +235,7 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 	return counts, err
 }
 
-// maxUnregistered bounds the queues of one submission to the topology.
+// maxUnregistered is the maximum number of queues that one submission removes from the topology.
 const maxUnregistered = 1000
 
 // DeleteMemoryQueues unregisters a broker's in-memory queues, except the queues of the process
@@ -304,7 +304,7 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	}
 }
 
-// leads reports whether this broker leads q or holds it in memory, and so counts it in metrics.
+// leads reports whether this broker leads q or holds q in memory. Such a broker counts q in its metrics.
 func (m *Store) leads(q *topology.Queue) bool {
 	leader := q.Broker
 	if w := m.Gateways.Get(q.Group); leader == "" && w != nil {
@@ -313,8 +313,8 @@ func (m *Store) leads(q *topology.Queue) bool {
 	return leader == m.Layout.Self()
 }
 
-// discard drops the contents of unregistered queues from the groups led here. This matters for
-// queues deleted with their vhost, connection or broker; after DeleteQueue nothing is left to drop.
+// discard drops the contents of unregistered queues from the groups that this broker leads. This matters
+// for queues deleted with their vhost, connection or broker; after DeleteQueue nothing is left to drop.
 func (m *Store) discard(queues []*topology.Queue) {
 	for _, q := range queues {
 		if m.leads(q) {

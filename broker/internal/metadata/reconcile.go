@@ -18,15 +18,15 @@ import (
 )
 
 // Reconcile makes a group's queues and the registry agree after a crash:
-//   - A queue that only the group has comes from an unfinished declare. It is removed if removable
-//     is nil or contains it. Otherwise it is kept and returned in left, because the declare may
-//     still be running. The same applies to the remnant of a queue that is registered in another
-//     group.
+//   - A queue that only the group has comes from an unfinished declare. It is removed if the map
+//     "removable" is nil or contains it. If not, it is kept and returned in the map "left", because
+//     the declare may still be running. The same applies to the remnant of a queue that is
+//     registered in another group.
 //   - A queue whose settings differ from its policies is updated.
 //   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
 //     recreated, empty.
 //
-// If the registry can't be brought up to date, removable is returned for the next attempt.
+// If the registry can't be brought up to date, Reconcile returns "removable" for the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
 	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
@@ -40,7 +40,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	if err != nil {
 		return nil, err
 	}
-	// Catch up first. A queue that a stale local registry lacks may in fact be registered.
+	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
 	if err := m.CatchUp(ctx); err != nil {
@@ -105,7 +105,7 @@ func has[K comparable, V any](m map[K]V, key K) bool {
 // group but not in the registry is therefore an orphan.
 const sweepInterval = 2 * gateway.CallTimeout
 
-// Sweep periodically reconciles the groups led here, until the broker stops.
+// Sweep periodically reconciles the groups that this broker leads, until the broker stops.
 func (m *Store) Sweep() {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()

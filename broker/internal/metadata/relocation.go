@@ -37,7 +37,7 @@ const (
 // ErrNotNow is returned when a queue can't be relocated at the moment.
 var ErrNotNow = errors.New("not now")
 
-// A broker that can't be reached may have clients that publish to the queue.
+// errAway is needed because an unreachable broker may have clients that publish to the queue.
 var (
 	errAway   = fmt.Errorf("%w: queues move only while all brokers are there", ErrNotNow)
 	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
@@ -47,7 +47,7 @@ var (
 type relocations struct {
 	// count is the number of applied entries that relocated queues.
 	count atomic.Uint64
-	// unflushed lists the indexes of such entries while publishes to the old groups may be in flight.
+	// unflushed lists the index of each such entry while publishes to the old groups may be in flight.
 	unflushed []uint64
 	// held records when the leader first saw each held queue.
 	held map[entry.QueueID]time.Time
@@ -56,7 +56,7 @@ type relocations struct {
 // Relocations returns a counter that changes with every step of a queue's relocation to another group.
 func (m *Store) Relocations() uint64 { return m.replica.relocations.count.Load() }
 
-// relocated is called with the queues whose groups an entry has changed.
+// relocated is called when the entry at index has changed the groups of queues.
 func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
 		return
@@ -92,15 +92,15 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	m.Observer.OnRelocated(count, queues)
 	groups := make(map[entry.GroupID]bool)
 	for _, q := range queues {
-		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // Otherwise publishes keep their destination.
+		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.
 			groups[q.Before.Group] = true
 		}
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have them, because a publish that is resent after the relocation is confirmed
-		// like the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
-		// times out and is resubmitted. Otherwise the pending wait would retain all later submissions.
+		// Every copy must have them: a publish that is resent after the relocation is confirmed like
+		// the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
+		// times out and starts again. Without the timeout, it would retain all later submissions.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -155,9 +155,9 @@ func (r *replica) releaseHeld() {
 	}
 }
 
-// RelocateQueues relocates queues to group to, and returns the ids of the queues it relocated. Their messages
-// follow later. One call relocates queues from only one source group. It skips queues that are in
-// memory, already being relocated, or already at the destination.
+// RelocateQueues relocates queues to the group "to", and returns the ids of the relocated queues. Their
+// messages follow later. One call relocates queues from only one source group. It skips queues that
+// are in memory, already being relocated, or already at the destination.
 func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
 	select {
 	case m.relocating <- struct{}{}:
@@ -228,8 +228,8 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	return changed, o.Index, m.replica.await(ctx, o.Index)
 }
 
-// adopt makes the destination group adopt held queues. since is the index of the entry that held
-// them.
+// adopt makes the destination group adopt held queues. "since" is the index of the entry that marked
+// them as held.
 func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID, since, number uint64) (adopted []entry.QueueID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -243,7 +243,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	}
 	adopted = slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(missing, id) })
 	next := m.Gateways.Get(to)
-	// Drop any remnant from an earlier time when that group had the queue. A remnant has no messages.
+	// Drop any remnant from an earlier time when the destination group had the queue. A remnant has no messages.
 	left, err := next.CountNow(ctx, adopted)
 	if err != nil {
 		return nil, err
@@ -268,7 +268,7 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 	defer cancel()
 	released, _, err := m.setHome(ctx, ids, held, topology.Home{Group: held.Group})
 	if err != nil {
-		return nil // The topology's leader will release them, and the sweep removes adopted queues.
+		return nil // The topology's leader will release the queues, and Sweep removes them from the group that adopted them.
 	}
 	ops := raftgroup.TakeOps()
 	m.View(func(s *topology.State) {
@@ -299,8 +299,8 @@ func (r *replica) awaitFlushed(ctx context.Context, index uint64) bool {
 	return false
 }
 
-// IsFlushed reports whether no broker has a publish in flight that was routed before the entry at
-// index.
+// IsFlushed reports whether, on all brokers, the publishes that were routed before the entry at index
+// are no longer in flight.
 func (m *Store) IsFlushed(index uint64) bool {
 	if m.Cluster.Alone() {
 		return m.replica.awaitFlushed(m.Context, index)
