@@ -53,8 +53,8 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 	}
 }
 
-// A connection's own submissions may be stuck, as acks are in a group without a majority.
-// The connection must still proceed when other connections make room.
+// A connection's own submissions may be stuck: for example, acks are stuck in a group that has no
+// majority. The connection must still proceed when other connections make room.
 func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow

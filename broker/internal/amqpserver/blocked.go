@@ -2,8 +2,9 @@ package amqpserver
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// block stops reading from the client once it publishes. An empty reason unblocks it. A client that
-// has published is sent connection.blocked if it supports that method (canBlock).
+// block stops reading from the client as soon as the client publishes. An empty reason unblocks
+// the client. A client that has published is sent connection.blocked if it supports that method
+// (canBlock).
 func (o *outbox) block(reason string, canBlock bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -20,8 +21,8 @@ func (o *outbox) setPublishing() {
 	o.updateBlocked()
 }
 
-// updateBlocked stops the reader if the client is blocked, and sends connection.blocked
-// or connection.unblocked if that has changed. REQUIRES: mu held.
+// updateBlocked stops the reader if the client is blocked. If the client has become blocked or
+// unblocked, it sends connection.blocked or connection.unblocked. REQUIRES: mu held.
 func (o *outbox) updateBlocked() {
 	blocked := o.mu.blocked != "" && o.mu.publishing
 	if blocked {

@@ -29,8 +29,8 @@ const (
 	modeTx
 )
 
-// channel is one AMQP channel. The connection's reader owns its fields. A method that has to wait
-// owns them until the Go channel busy is closed. Meanwhile the reader serves other channels.
+// channel is one AMQP channel. The connection's reader owns its fields. An AMQP method that has to
+// wait takes them over until it closes the field "busy". Meanwhile the reader serves other channels.
 type channel struct {
 	conn   *connection
 	number uint16
@@ -84,8 +84,8 @@ func (ch *channel) isOpen() bool { return ch.state.Load() == channelOpen }
 // boundContext makes a context that ends when a method has waited for too long.
 type boundContext = func(context.Context) (context.Context, context.CancelFunc)
 
-// begin hands the channel to a method that waits. The channel's next frame is handled after done is
-// called. Any goroutine may call done.
+// begin hands the channel to a method that waits. The channel's next frame is handled only after
+// the method calls the returned function. Any goroutine may make that call.
 func (ch *channel) begin() (done func()) {
 	busy := make(chan struct{})
 	ch.busy = busy
@@ -102,7 +102,7 @@ func (ch *channel) run(ctx context.Context, id amqp.MethodID, f func(context.Con
 	ch.runWithin(ctx, ch.conn.server.config.CallContext, id, f)
 }
 
-// runWithin is like run, but bound sets the method's timeout.
+// runWithin is like run, but the argument "bound" sets the method's timeout.
 func (ch *channel) runWithin(ctx context.Context, bound boundContext, id amqp.MethodID, f func(context.Context) error) {
 	ch.conn.flush()
 	done := ch.begin()
@@ -164,8 +164,9 @@ func (ch *channel) fail(e *amqp.Error) {
 	}
 }
 
-// release detaches the channel's consumers and requeues its unacked messages. done is called when
-// all groups have done so, perhaps on a group's goroutine. A partly received publish is kept.
+// release detaches the channel's consumers and requeues its unacked messages. When all groups have
+// finished that work, done is called, perhaps on a group's goroutine. A partly received publish is
+// kept.
 func (ch *channel) release(done func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()

@@ -47,8 +47,8 @@ func (ch *channel) channelQueue(q *topology.Queue, b *groupBuffer, get bool) *ch
 		return s
 	}
 	if len(ch.channelQueues) >= maxChannelQueues {
-		// Consumers and unacked deliveries keep pointers to the channelQueues in use. The channel may
-		// never need the others again.
+		// Clearing the map is safe: consumers and unacked deliveries keep pointers to the
+		// channelQueues in use. The channel may never need the others again.
 		clear(ch.channelQueues)
 	}
 	if !slices.Contains(ch.groups, b) {

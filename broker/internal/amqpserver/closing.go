@@ -47,8 +47,8 @@ func (c *connection) report(ch *channel, id amqp.MethodID, err error) {
 	}
 }
 
-// fail sends connection.close. The reader then releases the client's resources and discards its
-// frames until it answers, for at most closeTimeout. Safe from any goroutine.
+// fail sends connection.close. The reader then releases the client's resources and discards frames
+// until the client answers, for at most closeTimeout. Safe from any goroutine.
 func (c *connection) fail(e *amqp.Error) {
 	c.outbox.mu.Lock()
 	failed := c.state.CompareAndSwap(connRunning, connClosing)
@@ -84,7 +84,7 @@ func (c *connection) awaitCloseOk() {
 }
 
 // forceClosed closes a connection whose client is not at fault. Publishes without confirms are
-// still accepted until the client notices. Safe from any goroutine.
+// still accepted until the client notices the close. Safe from any goroutine.
 func (c *connection) forceClosed(e *amqp.Error) {
 	c.forced.Store(true)
 	c.fail(e)
@@ -143,8 +143,8 @@ func (c *connection) giveUp(err error) {
 }
 
 // leave handles a client that disconnected while reading was paused. It releases the client's
-// resources and stops counting it toward connection limits. Its unread publishes are processed
-// once publishers are unblocked. If it can't have such publishes, the connection ends now.
+// resources and stops counting the client toward connection limits. The client's unread publishes
+// are processed once publishers are unblocked. If there cannot be any, the connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
 		c.log.Info("client has left while reading was paused", "err", c.causeOr(io.EOF))
@@ -230,9 +230,10 @@ func (c *connection) releaseAll() {
 	})
 }
 
-// awaitWritten waits until the writer has reported its writes to the groups, if withoutAcks is set.
-// A client may close right after it reads a no-ack message. If the group did not know of that write
-// yet, it would requeue a message that the client already has.
+// awaitWritten waits until the writer has told the groups which deliveries it wrote to the socket.
+// It does nothing unless withoutAcks is set. A client may close right after it reads a no-ack
+// message. If the group did not know of that write yet, it would requeue a message that the client
+// already has.
 func (c *connection) awaitWritten(withoutAcks bool) {
 	if withoutAcks {
 		c.slot.ReleaseDuring(c.outbox.awaitWritten)
@@ -262,8 +263,8 @@ func (c *connection) end(err error) {
 	<-c.writerDone
 	c.outbox.kill()
 	c.tally.flush(c)
-	// Unlist before close-ok: the client may reconnect at once, and must not hit the connection
-	// limit.
+	// Remove the connection from the server's list before close-ok is sent: the client may reconnect
+	// at once, and must not hit the connection limit.
 	c.unlist()
 	c.leaveSocket(err)
 	c.work.Wait()

@@ -11,11 +11,11 @@ import (
 
 // closingSockets holds the sockets of connections after close-ok. Like RabbitMQ, the broker lets
 // the client close the socket, for two reasons. First, amqp091-go reports an error if the stream
-// ends before its own close. Second, closing a socket with unread input resets it, and the client
-// may lose the last frames.
+// ends before it has closed the socket itself. Second, closing a socket with unread input resets
+// the TCP connection, and the client may lose the last frames.
 //
-// A socket stays here for at most closeTimeout, whatever the client sends. By then the connection's
-// memory is freed, and it no longer counts as open.
+// A socket stays here for at most closeTimeout, whatever the client sends. While the socket is
+// here, the connection's memory is already freed, and the connection no longer counts as open.
 type closingSockets struct {
 	slots *slots.Slots
 	limit *sockets.Limit // counts these sockets
@@ -33,8 +33,8 @@ func newClosingSockets(slots *slots.Slots, limit *sockets.Limit) *closingSockets
 	return s
 }
 
-// add takes over a socket. It discards what the client sends until the client closes the
-// socket or closeTimeout is over, and then closes it.
+// add takes over a socket. It discards what the client sends until the client closes its end or
+// closeTimeout is over, and then closes the socket.
 func (s *closingSockets) add(socket net.Conn) {
 	s.mu.Lock()
 	if s.mu.closed {

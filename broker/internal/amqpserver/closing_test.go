@@ -70,7 +70,7 @@ func TestDisconnectDuringAlarmReleasesChannels(t *testing.T) {
 		}()
 		synctest.Wait()
 		if g.closed > 0 {
-			t.Fatal("the channel is closed too early")
+			t.Fatal("the channel was closed before the server noticed that the client had left")
 		}
 		left.outbox.clientHasLeft() // hungUp doesn't work on a pipe.
 		synctest.Wait()

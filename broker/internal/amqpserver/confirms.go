@@ -22,8 +22,8 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 }
 
 // confirms tracks which of a channel's publishes are confirmed, and reports them in as few frames
-// as possible. One basic.ack with multiple set covers all publishes below the lowest unconfirmed
-// one.
+// as possible. One basic.ack with the flag "multiple" set covers all publishes below the lowest
+// unconfirmed one.
 //
 // Publishes to queues of several groups are confirmed out of order. The struct therefore keeps one
 // bit for each publish above the lowest unconfirmed one. Guarded by the outbox's mutex.
@@ -33,7 +33,7 @@ type confirms struct {
 	published atomic.Uint64
 	listed    bool // in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// total counts the marked tags. confirmed counts the marked tags that were not nacked.
+	// total counts the tags passed to markConfirmed. confirmed counts only the tags not nacked.
 	total, confirmed uint64
 	// low is the tag up to which all confirms were sent.
 	low uint64
@@ -41,7 +41,7 @@ type confirms struct {
 	// base*64. The slice is empty while publishes are confirmed in order.
 	words []uint64
 	base  uint64
-	// unsent holds the tags marked since the last appendFrames.
+	// unsent holds the tags passed to markConfirmed since the last appendFrames.
 	unsent []tagRange
 	// pace estimates whether the publisher waits for its confirms.
 	pace raftgroup.PublisherPace
@@ -53,7 +53,7 @@ type tagRange struct {
 	nack        bool
 }
 
-// markConfirmed notes that the publishes first to last are confirmed, or nacked.
+// markConfirmed notes that the publishes with tags in [first, last] are confirmed, or nacked.
 func (c *confirms) markConfirmed(first, last uint64, nack bool) {
 	c.total += last - first + 1
 	if !nack {
@@ -82,7 +82,7 @@ func (o *outbox) arePipelining(publishes []confirmRange) bool {
 }
 
 // appendFrames appends basic.ack and basic.nack for the tags marked since the last call.
-// Nacks come first, one for each publish, so that no multiple ack covers them.
+// Nacks come first, one for each publish, so that an ack with "multiple" set cannot cover them.
 func (c *confirms) appendFrames(dst []byte) []byte {
 	if c.closed {
 		c.unsent = nil
@@ -95,7 +95,7 @@ func (c *confirms) appendFrames(dst []byte) []byte {
 		c.setBits(r.first, r.last)
 	}
 	c.advance()
-	// One multiple ack covers all tags up to low.
+	// One ack with "multiple" set covers all tags up to c.low.
 	var top, count uint64
 	for _, r := range c.unsent {
 		if !r.nack && r.first <= c.low {
@@ -119,7 +119,8 @@ func (c *confirms) appendFrames(dst []byte) []byte {
 	return dst
 }
 
-// setBits sets the bits first to last, or just advances low if they directly follow it.
+// setBits sets the bits of the tags in [first, last]. If those tags directly follow c.low, it just
+// advances c.low.
 func (c *confirms) setBits(first, last uint64) {
 	if len(c.words) == 0 {
 		if first == c.low+1 {
@@ -139,7 +140,7 @@ func (c *confirms) setBits(first, last uint64) {
 	}
 }
 
-// advance moves low up to the first tag whose bit is not set, and frees the words below.
+// advance raises c.low until the next tag's bit is not set, and frees the words below that tag.
 func (c *confirms) advance() {
 	for len(c.words) > 0 {
 		next := c.low + 1
@@ -160,8 +161,8 @@ func (c *confirms) advance() {
 	}
 }
 
-// confirmRange is a run of one channel's publishes in a submission. They have consecutive tags and
-// are consecutive ops.
+// confirmRange is a run of one channel's publishes in a submission. The publishes have consecutive
+// tags and are consecutive ops.
 type confirmRange struct {
 	to          *confirms
 	first, last uint64
@@ -178,7 +179,7 @@ type sharedConfirm struct {
 	refused bool
 }
 
-// errRefused says that a publish was refused: its sequence number is too far below its
+// errRefused says that a publish was refused. Either its sequence number is too far below its
 // producer's highest sequence number, or a queue is full.
 var errRefused = errors.New("broker: a publish was refused")
 
@@ -199,7 +200,7 @@ func refusals(results []queue.OpResult) bool {
 func splitRefused(ranges []confirmRange, results []queue.OpResult) (split []confirmRange) {
 	for _, r := range ranges {
 		for ; len(results) > 0; results = results[1:] {
-			at := results[0].Op - r.op // its index in r
+			at := results[0].Op - r.op // the op's index in r
 			if at > int(r.last-r.first) {
 				break
 			}

@@ -113,7 +113,7 @@ func TestEachTagGetsOneCorrectConfirm(t *testing.T) {
 			}
 		}
 		if c.words != nil || c.low != uint64(total) {
-			t.Fatalf("seed %d: low is %d with %d words left, want %d and none", seed, c.low, len(c.words), total)
+			t.Fatalf("seed %d: c.low = %d and len(c.words) = %d, want %d and 0", seed, c.low, len(c.words), total)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func TestConfirmsOutOfOrderTakeLittleMemory(t *testing.T) {
 	}
 	c.markConfirmed(1, 1, false)
 	if c.appendFrames(nil); c.words != nil || c.low != 1_000_000 {
-		t.Errorf("low is %d with %d words left, want 1000000 and none", c.low, len(c.words))
+		t.Errorf("c.low = %d and len(c.words) = %d, want 1000000 and 0", c.low, len(c.words))
 	}
 }
 

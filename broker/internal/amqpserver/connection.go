@@ -22,8 +22,8 @@ import (
 // The states of a connection once it is open.
 const (
 	connRunning uint32 = iota
-	connClosing        // connection.close was sent: only close-ok and late publishes are handled
-	connLeft           // the client has closed its socket: only late publishes are handled
+	connClosing        // connection.close was sent: only close-ok and latePublishes are handled
+	connLeft           // the client has closed its socket: only latePublishes are handled
 	connEnded          // nothing more is read or queued for the client
 )
 
@@ -34,23 +34,24 @@ type connection struct {
 	socket  net.Conn
 	log     *slog.Logger
 	name    string // "127.0.0.1:54084 -> 127.0.0.1:5672"
-	id      string // unique in the cluster: the owner of exclusive queues
+	id      string // unique in the cluster; identifies the owner of exclusive queues
 	started time.Time
 
-	// Negotiated in the handshake and constant afterwards. The last three are copies from session.
+	// Negotiated in the handshake and constant afterwards. user, vhost and frameMax are copied from
+	// session.
 	session     session
 	user, vhost string
 	frameMax    uint32
 
 	reader     *amqp.Reader
-	slot       slots.Slot // the reader's slot
+	slot       slots.Slot // the reader's turn to use a CPU
 	writerDone chan struct{}
 	work       sync.WaitGroup // counts pending methods and closing channels
 
 	state         atomic.Uint32
 	stalls        stalls      // tracks when the reader waits for this broker, not for the client
 	forced        atomic.Bool // closed by the broker, and the client is not at fault
-	evicted       atomic.Bool // its late publishes are dropped
+	evicted       atomic.Bool // the client has left, and its unread publishes are dropped
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // cancels the pending methods
 
@@ -62,7 +63,7 @@ type connection struct {
 	permits       permitCache
 	publishes     bool        // the client has published
 	exclusive     bool        // the client has declared an exclusive queue
-	uncounted     bool        // it no longer counts toward connection limits
+	uncounted     bool        // the connection no longer counts toward connection limits
 	closeAsked    bool        // the client has sent connection.close and waits for close-ok
 	relocations   relocations // tracks queues that are relocated
 	released      time.Time   // when the closing connection released the client's resources
@@ -81,7 +82,7 @@ type connection struct {
 	closedChannels atomic.Int32  // number of closed channels that are still in channels
 	heartbeat      heartbeat
 	holding        holding
-	dropsQueues    atomic.Bool // its exclusive queues are being deleted
+	dropsQueues    atomic.Bool // the connection's exclusive queues are being deleted
 }
 
 // connName returns a connection's name in RabbitMQ's format.
@@ -171,7 +172,7 @@ func (c *connection) wait(slot *slots.Slot, f func()) {
 // awaitReadable waits while reading is paused. If the client disconnects meanwhile, its resources
 // are released at once.
 func (c *connection) awaitReadable() {
-	// Pending output counts as held memory: it stays until the client reads it.
+	// Pending output counts as held memory, because it stays in memory until the client reads it.
 	unread := c.outbox.unread()
 	c.hold(unread)
 	defer c.hold(-unread)

@@ -57,7 +57,7 @@ func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 	}
 	for deadline := time.Now().Add(10 * time.Second); !waits(); {
 		if time.Now().After(deadline) {
-			t.Fatal("the reader does not wait for the group")
+			t.Fatal("the reader is not stalled after 10s, want it to wait for the group")
 		}
 		<-time.After(time.Millisecond)
 	}

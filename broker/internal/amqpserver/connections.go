@@ -113,7 +113,7 @@ func (r *connections) counted() ([]*connection, ended) {
 }
 
 // RecheckStale makes every connection recheck the deliveries that it holds back (see stale.go).
-// Call it when a group's leader has reported which of them are still owned.
+// Call it when a group's leader has reported which of those messages the channels still own.
 func (s *Server) RecheckStale() {
 	for _, c := range s.connections.list() {
 		c.outbox.recheckStale()
@@ -158,8 +158,9 @@ func (s *Server) CloseConnection(name, reason string) bool {
 }
 
 // CloseOrphans closes the connections whose user or vhost is missing or is listed in the arguments.
-// Listed users and vhosts were deleted, but may have been created again since. It doesn't wait for
-// the connections to end. A connection still in its handshake makes its own check (connectionOpen).
+// Listed users and vhosts were deleted, but may have been created again since. CloseOrphans doesn't
+// wait for the connections to end. A connection that is still in its handshake makes its own check
+// (connectionOpen).
 func (s *Server) CloseOrphans(users, vhosts []string) {
 	for _, c := range s.connections.list() {
 		deleted := ""

@@ -20,11 +20,11 @@ const (
 )
 
 const (
-	// maxConsumers bounds the consumers of one connection, each of which costs a few KiB here
-	// and at its queue's leader.
+	// maxConsumers bounds the consumers of one connection. Each consumer costs a few KiB on this
+	// broker and at its queue's leader.
 	maxConsumers = 1 << 16
-	// maxShownArguments is the largest size of basic.consume arguments that are kept for display. The
-	// broker itself uses only x-priority.
+	// maxShownArguments is the size limit for keeping the arguments of basic.consume. They are kept
+	// for display: the broker itself uses only x-priority.
 	maxShownArguments = 1 << 10
 )
 
@@ -40,14 +40,14 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// get marks a basic.get. If the callback written is set, it is called after get-ok is written.
+	// The field "get" marks a basic.get. The optional callback "written" runs after get-ok is written.
 	get     bool
 	written func()
 
 	maxUnwritten int // limit on deliveries that wait for the socket; set by attach
 
 	// Owned by the writer.
-	uncredited int           // deliveries written since the last credit
+	uncredited int           // deliveries written since the writer last gave credit to the group
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
 	stale      int           // deliveries that the writer holds back (see stale.go)
 	listed     bool          // in writer.credited
@@ -100,8 +100,8 @@ func (ch *channel) nameConsumer(m *amqp.BasicConsume) error {
 	return nil
 }
 
-// attach attaches the consumer to its queue's group and waits for the result. The
-// group's goroutine queues consume-ok, so that it precedes the first delivery.
+// attach attaches the consumer to its queue's group and waits for the result. The group's
+// goroutine puts consume-ok into the outbox, so that consume-ok precedes the first delivery.
 func (s *consumer) attach(ctx context.Context, noWait bool) error {
 	ch, c := s.channel, s.channel.conn
 	c.outbox.mu.Lock()
@@ -159,8 +159,8 @@ func consumerPriority(arguments amqp.Table) int32 {
 	return int32(min(max(n, gateway.RelocationPriority+1), 1<<31-1))
 }
 
-// basicCancel detaches a consumer. Cancel-ok follows its last delivery. Unacked deliveries stay
-// with the channel.
+// basicCancel detaches a consumer. Cancel-ok follows the consumer's last delivery. Unacked
+// deliveries stay with the channel.
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	c := ch.conn
 	c.flush()
@@ -204,7 +204,7 @@ func (c *connection) consumerCancelled(id queue.ConsumerID) {
 	delete(c.consumers, id)
 	s.channel.sharedPrefetch.remove(s)
 	if s.channel.tags[s.tag] != s {
-		return // The client cancelled it at the same time.
+		return // The client cancelled the consumer at the same time.
 	}
 	delete(s.channel.tags, s.tag)
 	if s.channel.deleting == s.queue.ID {

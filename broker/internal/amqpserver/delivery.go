@@ -30,7 +30,7 @@ func (b *groupBuffer) deliver(deliveries []queue.Delivery, epoch uint32) {
 		d := &deliveries[i]
 		if to == nil || to.id != d.Consumer {
 			if to = c.consumers[d.Consumer]; to == nil {
-				continue // Its channel was closed, which requeues the message.
+				continue // The consumer's channel was closed, and closing it requeues the message.
 			}
 		}
 		next := delivery{

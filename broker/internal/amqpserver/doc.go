@@ -9,7 +9,7 @@
 //
 // # Method handlers
 //
-// The handler of class.method is called classMethod. methods.go calls it.
+// The handler of the AMQP method class.method is named classMethod. methods.go calls the handlers.
 //
 //	connection.*                            handshake.go, connection.go, closing.go
 //	connection.blocked, unblocked           blocked.go
@@ -30,9 +30,11 @@
 //
 //	reader      connection.serve. It owns the connection, its channels and its
 //	            groupBuffers, and handles all methods that need not wait.
-//	writer      writer.run. It owns the writer and the consumer fields marked as such.
-//	a method    channel.run starts it for a method that waits for the topology or a group.
-//	            It owns its channel until it is done. The reader serves other channels.
+//	writer      writer.run. It owns the struct writer, and the fields of consumer that are
+//	            marked "Owned by the writer".
+//	a method    channel.run starts a goroutine for a method that waits for the topology or a
+//	            group. That goroutine owns the channel until the method is done. Meanwhile
+//	            the reader serves other channels.
 //	groups      call groupBuffer.deliver, submission.complete and other callbacks. These
 //	            change only state that a mutex guards, and never block.
 //	a timer     heartbeat.beat.
@@ -51,15 +53,16 @@
 //
 //  1. basicPublish (publish.go) looks up the queues in the connection's routeCache
 //     (route.go).
-//  2. contentHeader checks the properties, contentBody takes the body. enqueue appends the
-//     message as an op to the groupBuffer of each of its groups (group_buffer.go). For a
-//     body of one frame this is the only copy.
+//  2. contentHeader checks the properties, and contentBody takes the body. enqueue appends the
+//     message as an op to the groupBuffer of each target group (group_buffer.go). If the body
+//     fits into one frame, this is the only time that it is copied.
 //  3. When no further frame can be read without waiting, or 256 KiB of ops have
 //     accumulated, connection.flush hands the ops of each group over as one submission
 //     (groupBuffer.submit, submission.go).
-//  4. When the ops are applied and their ack quorum holds, the group calls
-//     submission.complete, which marks the publishes in the channel's confirms. With an ack
-//     quorum below the majority it does so as soon as the quorum holds, before the commit.
+//  4. When the ops are applied and enough disks have them (the ack quorum), the group calls
+//     submission.complete, which marks the publishes in the channel's confirms. If the ack quorum
+//     is below the majority, the group makes the call as soon as that quorum is reached, before
+//     the commit.
 //  5. The writer takes the confirms from the outbox, and confirms.appendFrames covers as many as
 //     it can with one basic.ack.
 //
@@ -80,8 +83,8 @@
 //  2. channelQueue.settle (channel_queue.go) collects them by queue and disposition: acked,
 //     requeued or rejected.
 //  3. The next connection.flush submits them: channelQueue.appendOps makes one op for the acked
-//     and one for the requeued messages. Rejected ones go to the dead-letter worker if the
-//     queue has a dead-letter exchange, and count as acked if not.
+//     and one for the requeued messages. Rejected messages go to the dead-letter worker if the
+//     queue has a dead-letter exchange. Otherwise they are deleted like acked messages.
 //
 // In tx mode publishes, acks and so on wait in the channel's transaction (tx.go).
 //
@@ -90,16 +93,17 @@
 // If a client sends more than the broker can handle, the broker stops reading its socket, and TCP
 // flow control stops the client. The reader waits in these places:
 //
-//	groupBuffer.submit       for its own submissions in flight (8 MiB, 256), and for those of
-//	                         all connections to the group (16 MiB, 1024; each may always have one)
+//	groupBuffer.submit       while the connection has too many submissions in flight (8 MiB or
+//	                         256), or all connections together have too many to one group
+//	                         (16 MiB or 1024; each connection may always have one)
 //	groupBuffer.deadLetter   for its rejected messages that are not dead-lettered yet
 //	outbox.awaitReadable     while more than 4 MiB of confirms, returns and answers are not
 //	                         read by the client, or while an alarm blocks publishers
 //	connection.awaitContents until there is room for a large message that begins to arrive
 //	                         (held.go)
 //
-// Deliveries are bounded by consumer.maxUnwritten: the group stops delivering. The writer
-// waits for memory before it reads a large body (writer_large.go). A connection that is
+// At most consumer.maxUnwritten deliveries wait for the socket; then the group stops delivering.
+// The writer waits for memory before it reads a large body (writer_large.go). A connection that is
 // being closed never waits.
 //
 // The socket is not read while the reader waits, so a timer checks whether the client has closed it

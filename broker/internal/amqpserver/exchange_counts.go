@@ -20,8 +20,8 @@ type exchangeKey struct{ vhost, name string }
 const fewExchanges = 1000
 
 // countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
-// to the counts. Routes are rebuilt after each change of the topology, so the lookup takes no lock.
-// The keys are handles so that it doesn't allocate either.
+// to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
+// It takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
 type countedExchanges struct {
 	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
 	size   atomic.Int64 // number of entries in counts
@@ -42,7 +42,7 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 }
 
 // bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
-// On an unmonitored broker nothing else drops them.
+// If nobody monitors the broker, CountExchanges is never called, so nothing else drops them.
 func (x *countedExchanges) bound(m Metadata, size int64) {
 	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
 		x.forgetDeleted(m)

@@ -108,8 +108,8 @@ func (ch *channel) exchangeUnbind(ctx context.Context, m *amqp.ExchangeUnbind) e
 	})
 }
 
-// bind adds or removes a binding and answers with ok, unless noWait is set. The checks and their
-// order are RabbitMQ's (rabbit_channel, binding_action).
+// bind adds or removes a binding and answers with the method "ok", unless noWait is set. The checks
+// and their order are RabbitMQ's (rabbit_channel, binding_action).
 func (ch *channel) bind(ctx context.Context, id amqp.MethodID, noWait bool, ok amqp.Method, b topology.Binding) error {
 	c, add := ch.conn, id == amqp.IDQueueBind || id == amqp.IDExchangeBind
 	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
@@ -165,7 +165,7 @@ func (ch *channel) bind(ctx context.Context, id amqp.MethodID, noWait bool, ok a
 	})
 }
 
-// proposer is Metadata's Change or Add.
+// proposer is the type of Metadata.Change and Metadata.Add.
 type proposer func(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 
 // change proposes one op to the topology, and calls done if the op is applied and not refused.

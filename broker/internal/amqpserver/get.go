@@ -30,14 +30,15 @@ func (ch *channel) basicGet(ctx context.Context, m *amqp.BasicGet) error {
 				s.answerGet(r)
 			}
 			return orNoSuchQueue(r.Err, q)
-		case <-ctx.Done(): // A late message is requeued when the channel closes.
+		case <-ctx.Done(): // A message that arrives after this is requeued when the channel closes.
 			return ctx.Err()
 		}
 	})
 	return nil
 }
 
-// answerGet queues get-empty, or the message, which the writer sends with get-ok.
+// answerGet puts the answer into the outbox: either get-empty or the message. The writer sends the
+// message with get-ok.
 func (s *consumer) answerGet(r gateway.GetReply) {
 	o := &s.channel.conn.outbox
 	o.mu.Lock()

@@ -15,7 +15,7 @@ import (
 const flushBytes = 256 << 10
 
 // groupBuffer collects the ops of one connection for one queue group until they are
-// submitted. Owned by the connection's reader, except for receiver and window.
+// submitted. The connection's reader owns all fields except "receiver" and "window".
 type groupBuffer struct {
 	conn     *connection
 	id       entry.GroupID
@@ -31,7 +31,8 @@ type groupBuffer struct {
 	dirty     bool             // in conn.dirty
 }
 
-// groupBuffers holds a connection's buffers. It has a lock because waiting methods use it too.
+// groupBuffers holds a connection's buffers. It has a lock because not only the reader uses it, but
+// also the goroutines of methods that wait.
 type groupBuffers struct {
 	sync.Mutex
 	byID map[entry.GroupID]*groupBuffer
@@ -117,7 +118,9 @@ func (c *connection) flush() {
 // flush submits the buffer's ops. It waits while too much is in flight.
 func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
-	mayLinger := b.published == 0 // No client waits for acks, but a requeued message must be redelivered promptly.
+	// Acks may be delayed, because no client waits for them. Requeues may not: a requeued message must
+	// be redelivered promptly.
+	mayLinger := b.published == 0
 	for _, s := range b.settled {
 		s.listed = false
 		mayLinger = mayLinger && len(s.requeued) == 0

@@ -90,8 +90,8 @@ func serverProperties(c Config) amqp.Table {
 			"per_consumer_qos":             true,
 			"direct_reply_to":              true,
 		},
-		// Clients choose their behaviour by product and version: for any other product,
-		// kombu takes prefetch as shared by the whole connection.
+		// Clients choose their behaviour by product and version. For example, if the product is not
+		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
 		"product":          "RabbitMQ",
 		"version":          compatibleVersion,
 		"broker":           "MirrorMQ",
@@ -187,8 +187,8 @@ func (c *connection) refuse(e *amqp.Error) error {
 	return e
 }
 
-// awaitClose waits until the client closes the socket, for closeTimeout at most. Closing a
-// socket with unread input resets it, and the client may lose what was written.
+// awaitClose waits until the client closes the socket, for closeTimeout at most. Closing a socket
+// with unread input resets the TCP connection, and the client may lose the broker's last frames.
 func (c *connection) awaitClose() {
 	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
 	if tcp, ok := c.socket.(*net.TCPConn); ok {
@@ -227,7 +227,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", ok.Mechanism, err)
 	}
 	err = c.admit(ctx, user, password)
-	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited for its turn.
+	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {
 		// Clients give up after a 403, but reconnect if the socket is just closed.
 		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {

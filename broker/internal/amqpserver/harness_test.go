@@ -48,7 +48,7 @@ func withQueue(t testing.TB, name string) *topology.State {
 	return s
 }
 
-// newTestServer returns a server of a broker in which every queue belongs to the group g.
+// newTestServer returns a server for which every queue belongs to the group g.
 // Its message bodies come from namedBodies.
 func newTestServer(state *topology.State, g Group) *Server {
 	return New(&fakeBackend{topology: state}, Config{

@@ -12,9 +12,9 @@ import (
 var errHeartbeat = errors.New("missed heartbeats from client")
 
 // heartbeat sends a heartbeat when nothing else was sent for half an interval, and ends the
-// connection when nothing was received for two intervals. It counts bytes, not frames, since a
-// large frame may take longer than that. It has no goroutine: 10,000 idle connections cost only
-// timers.
+// connection when nothing was received for two intervals. It counts bytes, not frames, because a
+// large frame may take more than two intervals to arrive. It has no goroutine: 10,000 idle
+// connections cost only timers.
 type heartbeat struct {
 	mu struct {
 		sync.Mutex
@@ -81,10 +81,10 @@ const mayBeFull = 8 << 10
 
 // isAlive reports whether the client gave a sign of life since the last beat.
 //
-// A stalled connection doesn't read its socket, so bytes count as soon as the kernel receives them.
-// Once the socket is full, the client's heartbeats are stuck behind its publishes. The client then
-// counts as alive as long as its host acknowledges the broker's heartbeats. The same applies to a
-// client that pauses its heartbeats.
+// A stalled connection, which waits for something inside this broker, doesn't read its socket. So
+// bytes count as soon as the kernel receives them. Once the socket is full, the client's heartbeats
+// are stuck behind its publishes. The client then counts as alive as long as its host acknowledges
+// the broker's heartbeats. The same applies to a client that pauses its heartbeats.
 func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 	before := h.received
 	h.received = c.reader.Received()
@@ -98,8 +98,8 @@ func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 }
 
 // pausesHeartbeats reports whether the client is silent by design. The Rust client lapin writes
-// nothing between connection.blocked and connection.unblocked, which RabbitMQ tolerates. Only its
-// name distinguishes it from a client that hangs.
+// nothing between connection.blocked and connection.unblocked, and RabbitMQ tolerates that. Only
+// the product name distinguishes lapin from a client that hangs.
 func (c *connection) pausesHeartbeats() bool {
 	return c.session.properties["product"] == "lapin" && c.outbox.blockState() == "blocked"
 }

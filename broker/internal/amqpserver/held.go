@@ -16,29 +16,29 @@ const (
 	defaultMaxHeld = 256 << 20
 	// Contents of at least largeContent bytes must reserve memory before they are read.
 	largeContent = 64 << 10
-	// Contents of at least hugeContent bytes keep their reservation until they are committed. Each
-	// connection may have one submission beyond a group's window, and many huge submissions would
-	// fill the memory before an alarm fires.
+	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
+	// reason is that each connection may have one submission in flight even if the group's window is
+	// full. Many huge submissions would thus fill the memory before an alarm fires.
 	hugeContent = 4 << 20
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
 	smallContent = 1 << 10
-	// quietTime is how long a client may send nothing in the middle of a large message while
-	// others wait for its memory.
+	// quietTime is how long a client may send nothing in the middle of a large message while other
+	// clients wait for the memory that the message holds.
 	quietTime = 10 * time.Second
 	// To count as sending, a client must send at least leastProgress bytes and at least
-	// 1/progressParts of the large messages that it has announced. Heartbeats or a trickle of bytes
-	// don't keep a reservation.
+	// 1/progressParts of the announced size of its large messages. Heartbeats or a trickle of bytes
+	// are not enough to keep a reservation.
 	leastProgress = 4 << 10
 	progressParts = 128
 )
 
-// errUnread ends a connection whose client doesn't read, if its memory is needed.
+// errUnread ends a connection whose client doesn't read, if the memory of its output is needed.
 var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 
 // heldMemory counts client data that can't be submitted until the client sends more: partly
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
-// free it either, because an alarm stops the clients from sending the rest.
+// free the memory, because an alarm stops the clients from sending the rest.
 //
 // A large content is read only after its announced size is reserved. Reservations may use half of
 // the memory, and are guaranteed: if memory still runs out, closeHolders closes connections that
@@ -54,7 +54,7 @@ type heldMemory struct {
 	}
 }
 
-// addHuge counts size bytes among the contents, if they are huge.
+// addHuge adds size to the bytes counted in h.contents, if size is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {
 	if size >= hugeContent {
 		h.contents.bytes.Add(int64(size))
@@ -72,19 +72,20 @@ func (h *heldMemory) removeHuge(size int) {
 // holding is a connection's part of heldMemory.
 type holding struct {
 	bytes        atomic.Int64
-	partial      atomic.Int64  // how much of the field bytes is in partly received contents
-	lastProgress atomic.Int64  // when touch was called, since processStart
+	partial      atomic.Int64  // the part of "bytes" that is in partly received contents
+	lastProgress atomic.Int64  // the time from processStart to the last call of touch
 	contents     atomic.Int64  // announced sizes of the large contents being received
-	reserved     atomic.Int64  // how much of the field contents has a reservation
+	reserved     atomic.Int64  // the part of "contents" that has a reservation
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
-	receives progress // records when the field arrived last grew; guarded by heldMemory.closing
+	receives progress // records when "arrived" last grew; guarded by heldMemory.closing
 }
 
 // processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
 var processStart = time.Now()
 
-// touch restarts the quiet time. It is called when part of a content arrives, and after a stall.
+// touch restarts the period that is compared with quietTime. It is called when part of a content
+// arrives, and after a stall.
 func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
 
 // progress records when a counter last grew significantly.
@@ -117,10 +118,10 @@ type holder struct {
 	quiet bool  // nothing has arrived for quietTime in the middle of a message
 }
 
-// closeHolders closes connections until held memory is within its limit. It closes connections that
-// stopped in the middle of a message first, then the largest holders. Reserved bytes don't count.
-// Otherwise an honest publisher of one large message would be closed before many connections that
-// hold a little each.
+// closeHolders closes connections until held memory is within its limit. It first closes the
+// connections that stopped in the middle of a message, then those that hold the most. Reserved
+// bytes don't count. If they did, an honest publisher of one large message would be closed before
+// many connections that hold a little each.
 func (s *Server) closeHolders() {
 	s.held.closing.Lock()
 	defer s.held.closing.Unlock()
@@ -163,9 +164,9 @@ func (s *Server) closeHolders() {
 	}
 }
 
-// awaitContents waits for room for a large content, and counts it. A connection that is already
-// receiving a large content doesn't wait, because the frames of the two may be interleaved. It
-// reports whether the content got a reservation.
+// awaitContents waits for room for a large content, and counts the content. A connection that is
+// already receiving a large content doesn't wait, because the frames of the two contents may be
+// interleaved. awaitContents reports whether the content got a reservation.
 func (c *connection) awaitContents(size int) (reserved bool) {
 	contents := &c.server.held.contents
 	count := func() {

@@ -111,14 +111,14 @@ func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 				}
 				expectNothingHeld(t, s, c, other)
 				if len(g.ops) > 0 {
-					t.Errorf("%d submissions of unfinished messages, want none", len(g.ops))
+					t.Errorf("the group received %d submissions of unfinished messages, want none", len(g.ops))
 				}
 			})
 		})
 	}
 }
 
-// partOf returns the frames of an unfinished publish. part is the number of body bytes included.
+// partOf returns the frames of an unfinished publish. "part" is the number of body bytes included.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))
 }
@@ -133,8 +133,8 @@ func running(s *Server) (n int) {
 	return n
 }
 
-// Regression test: an honest publisher of a large message was closed when many other clients held a
-// little each.
+// Regression test: an honest publisher of a large message was closed when many other clients each
+// held a little memory.
 func TestLargeMessageWithReservationIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, g := newHoldingServer(t, 200_000)
@@ -227,7 +227,8 @@ func TestLargeMessagesWaitForMemory(t *testing.T) {
 	})
 }
 
-// Regression test: each client that read nothing cost as much memory as its largest message.
+// Regression test: for each client that read nothing, the broker held as much memory as that
+// client's largest message needed.
 func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newHoldingServer(t, 200_000)

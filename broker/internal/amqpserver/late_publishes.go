@@ -11,7 +11,7 @@ const (
 	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
 	// the socket, so that even a client that never reads notices.
 	noticeTime = time.Second
-	// maxLateBytes bounds the bytes accepted during noticeTime, when groups apply no back-pressure.
+	// maxLateBytes bounds the bytes accepted during noticeTime. Groups apply no back-pressure then.
 	maxLateBytes = 256 << 10
 )
 
@@ -21,10 +21,11 @@ var errUnanswered = errors.New("client keeps sending after connection.close")
 // errEvicted ends a connection whose late publishes are dropped.
 var errEvicted = errors.New("client has left, and a new one needs its place")
 
-// latePublishes accepts publishes without confirms after a connection's channels are closed, because
-// the client could not learn that they were dropped. It applies in two cases: the broker closes a
-// connection whose client is not at fault, or the client closed its socket while reading was
-// paused. In both, the client published while it saw an open connection. Owned by the reader.
+// latePublishes accepts publishes without confirms after a connection's channels are closed. If
+// they were dropped, the client would have no way to find out. There are two cases: the broker
+// closes a connection whose client is not at fault, or the client closed its socket while reading
+// was paused. In both cases, the client published while it saw an open connection. Owned by the
+// reader.
 type latePublishes struct {
 	channels map[uint16]*channel
 	bytes    int
@@ -35,8 +36,8 @@ func (c *connection) acceptsLatePublishes() bool {
 	return c.forced.Load() || c.state.Load() == connLeft
 }
 
-// keep retains a closed channel for its remaining publishes. If the channel doesn't qualify, keep
-// drops its partly received publish.
+// keep retains a closed channel for its remaining publishes. If the channel can't accept late
+// publishes, keep drops the channel's partly received publish instead.
 func (l *latePublishes) keep(ch *channel) {
 	if ch.mode.Load() != modePlain || !ch.conn.acceptsLatePublishes() {
 		ch.dropContent()
@@ -57,7 +58,7 @@ func (l *latePublishes) drop(ch *channel) {
 }
 
 // take handles a frame if it is part of a publish on a retained channel. An error can't be reported
-// to the client, so it only drops the channel.
+// to the client, so on an error take just drops the channel.
 func (l *latePublishes) take(f amqp.Frame, bounded bool) {
 	ch := l.channels[f.Channel]
 	if ch == nil {

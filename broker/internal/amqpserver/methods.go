@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// The handler of an AMQP method class.method is called classMethod: basic.nack is
-// handled by basicNack.
+// The handler of the AMQP method class.method is named classMethod: for example, basicNack handles
+// basic.nack.
 
 // frame handles one frame of an open channel. On error it also returns the method that failed.
 // Publishes and acks are parsed in place, without an allocation.
@@ -42,7 +42,8 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	return id, ch.method(ctx, m)
 }
 
-// method handles all other methods. It passes the classes basic, confirm and tx to basicMethod.
+// method handles the methods that channel.frame does not handle itself. It passes the classes
+// basic, confirm and tx to basicMethod.
 func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelOpen:
@@ -103,8 +104,8 @@ func (ch *channel) basicMethod(ctx context.Context, m amqp.Method) error {
 	return amqp.CommandInvalid("unimplemented method")
 }
 
-// channelFlow answers a client that asks for deliveries to resume. Like RabbitMQ, the
-// broker can't pause them: clients use a prefetch.
+// channelFlow answers a client that asks for deliveries to resume. Like RabbitMQ, the broker can't
+// pause deliveries: clients use a prefetch limit instead.
 func (ch *channel) channelFlow(m *amqp.ChannelFlow) error {
 	if !m.Active {
 		return amqp.NotImplemented("active=false")

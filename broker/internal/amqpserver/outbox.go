@@ -12,10 +12,10 @@ import (
 
 const (
 	// maxControlBytes bounds the pending output for a client that publishes without reading its
-	// confirms and returns. Beyond it the broker stops reading from the client.
+	// confirms and returns. Beyond this limit the broker stops reading from the client.
 	maxControlBytes = 4 << 20
-	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. A cancel-ok is queued
-	// among the deliveries, but no credit bounds it.
+	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. It has to count because it
+	// is queued among the deliveries, but is not bounded by a consumer's credit as they are.
 	cancelOkBytes = 256
 	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
 	idleControl    = 512
@@ -29,18 +29,19 @@ type outgoing struct {
 	deliveries []delivery
 	segments   []segment // the order in which control frames and deliveries are written
 	cancelOks  int       // number of cancel-oks in deliveries
-	// recheckStale is set when a group's leader has reported the owners of stale deliveries.
+	// recheckStale is set when a group's leader has reported the owners of the deliveries that the
+	// writer holds back (see stale.go).
 	recheckStale bool
 	// tally holds the writer's counts for this batch.
 	tally tally
 }
 
 // segment is a run of control frames (in bytes) or a run of deliveries (a count).
-// Invariant: one of them is 0.
+// Invariant: one of the two fields is 0.
 type segment struct{ control, deliveries int }
 
-// Len and At implement gateway.UpcomingBodies. The writer passes a pointer, which allocates
-// nothing.
+// Len and At implement gateway.UpcomingBodies. The writer passes a pointer as that interface, so
+// the conversion allocates nothing.
 func (out *outgoing) Len() int { return len(out.deliveries) }
 
 // At returns the location of the i-th delivery's body, or false for a cancel-ok.
@@ -52,7 +53,8 @@ func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
 	return d.to.channelQueue.buffer.id, d.ref, true
 }
 
-// uncredited returns the bytes of control frames and cancel-oks, which no credit bounds.
+// uncredited returns the size in bytes of the control frames and cancel-oks. Unlike deliveries,
+// they are not bounded by a consumer's credit.
 func (out *outgoing) uncredited() int { return len(out.control) + out.cancelOks*cancelOkBytes }
 
 // reset empties out and keeps its memory.
@@ -88,14 +90,14 @@ type outbox struct {
 	mu struct {
 		sync.Mutex
 		next      outgoing
-		unwritten int    // uncredited bytes that the writer has taken and not written
-		takes     uint64 // batches returned by take; writing is set while the last is in progress
+		unwritten int    // bytes that the writer has taken and not written; see outgoing.uncredited
+		takes     uint64 // batches returned by take; "writing" is set while the last one is in progress
 		writing   bool
 		confirms  []*confirms // one for each channel that has confirms to send
 
 		submissions gateway.Window // the connection's submissions in flight to all groups
-		// deadLetters are rejected messages that are not dead-lettered yet. They have a
-		// window of their own because that may take long.
+		// deadLetters counts the rejected messages that are not dead-lettered yet. They have a
+		// window of their own because dead-lettering may take long.
 		deadLetters gateway.Window
 
 		blocked     string // why publishers are blocked, "" when they are not
@@ -109,7 +111,7 @@ type outbox struct {
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 	}
-	ready sync.Cond // there is something to write, or ending or dead is set
+	ready sync.Cond // there is something to write, or mu.ending or mu.dead is set
 	room  sync.Cond // the reader should recheck whether it has to wait
 	// checkRead asks the reader to call awaitReadable before it handles the next frame.
 	checkRead atomic.Bool
@@ -155,8 +157,8 @@ func (o *outbox) sendHeartbeat() {
 	o.mu.Unlock()
 }
 
-// appended records the control frames that were appended at offset before. It drops them if the
-// outbox is dead or ending. REQUIRES: mu held.
+// appended records the control frames that were appended at the offset "before". It drops them if
+// the outbox is dead or ending. REQUIRES: mu held.
 func (o *outbox) appended(before int) {
 	if o.mu.dead || o.mu.ending {
 		o.mu.next.control = o.mu.next.control[:before]
@@ -210,7 +212,7 @@ func (o *outbox) putConfirms(c *confirms) {
 }
 
 // take waits for something to write and returns it, or false when the writer must end.
-// last is the previous batch: it has been written, and its memory is reused.
+// The argument "last" is the previous batch: it has been written, and its memory is reused.
 //
 // Confirms are put behind everything that was queued before, so that a basic.return
 // precedes the confirm of its publish.

@@ -18,7 +18,7 @@ func newOutbox() *outbox {
 	return o
 }
 
-// shown formats a batch: d for a delivery, method names for the rest.
+// shown formats a batch: "d" and the message id for a delivery, the method name for a method.
 func shown(t *testing.T, b outgoing) string {
 	t.Helper()
 	var out []string
@@ -136,7 +136,7 @@ func TestReaderWaitsForAClientThatDoesNotRead(t *testing.T) {
 			o.sendFrames(returned)
 		}
 		if !o.checkRead.Load() {
-			t.Error("checkRead is not set")
+			t.Error("checkRead is not set after the output exceeded maxControlBytes")
 		}
 		went := false
 		var reader sync.WaitGroup
@@ -170,7 +170,7 @@ func TestReaderWaitsForAClientThatDoesNotReadItsCancelOks(t *testing.T) {
 			o.mu.Unlock()
 		}
 		if !o.checkRead.Load() {
-			t.Error("checkRead is not set")
+			t.Error("checkRead is not set after the cancel-oks exceeded maxControlBytes")
 		}
 		went := false
 		var reader sync.WaitGroup

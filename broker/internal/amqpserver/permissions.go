@@ -16,8 +16,8 @@ type permit struct {
 }
 
 // permitCache caches the permissions granted to a connection's user, because each check in the
-// topology runs a regular expression. It is dropped when users, permissions or vhosts change. Owned
-// by the reader.
+// topology runs a regular expression. The cache is dropped when users, permissions or vhosts
+// change. Owned by the reader.
 type permitCache struct {
 	version uint64
 	granted map[permit]struct{}
@@ -60,7 +60,7 @@ func (c *connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) e
 	return refusal
 }
 
-// may returns a check that the user has a permission.
+// may returns a function that checks whether the user has a permission.
 func (c *connection) may(action topology.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
 	return func(s *topology.State) *amqp.Error { return c.checkAccess(s, action, kind, name) }
 }

@@ -27,9 +27,9 @@ func (ch *channel) basicQos(m *amqp.BasicQos) error {
 // sharedPrefetch is basic.qos with global=true: how many deliveries all consumers of a
 // channel may have unacked together.
 //
-// Each group enforces the limit separately. If a channel consumes from several groups, their total
-// may exceed it. The excess deliveries are parked here until acks make room. Guarded by the
-// outbox's mutex; unused while there is no limit.
+// Each group enforces the limit separately. If a channel consumes from several groups, the total of
+// their deliveries may exceed the limit. The excess deliveries are parked here until acks make
+// room. Guarded by the outbox's mutex; unused while there is no limit.
 type sharedPrefetch struct {
 	limit  int
 	sent   int // deliveries in the outbox or at the client, and not settled
@@ -37,7 +37,7 @@ type sharedPrefetch struct {
 }
 
 // set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
-// deliveries. It is used only when the first limit is set. REQUIRES: outbox's mu held.
+// deliveries, and is used only if there was no limit before. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 	if s.limit == 0 {
 		s.sent = unacked
@@ -74,8 +74,8 @@ func (s *sharedPrefetch) sendParked(o *outbox) {
 	}
 }
 
-// sendAllTo sends all parked deliveries of a consumer that its client has cancelled. It ignores the
-// limit, because they must precede cancel-ok. REQUIRES: outbox's mu held.
+// sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
+// limit, because the deliveries must precede cancel-ok. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
 	for _, d := range s.remove(to) {
 		s.sent++

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// checkProperties checks the properties of a publish that RabbitMQ checks: user_id and
+// checkProperties checks the same properties of a publish as RabbitMQ does: user_id and
 // expiration.
 func (c *connection) checkProperties(properties amqp.RawProperties) error {
 	if properties.Flags()&(amqp.FlagExpiration|amqp.FlagUserID) == 0 {

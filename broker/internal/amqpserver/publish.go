@@ -32,18 +32,19 @@ type incoming struct {
 	mandatory bool
 	route     *route
 	options   queueargs.PublishOptions // parsed from the headers; the memory of Producer is reused
-	// properties is copied from the header's frame, with the BCC keys (withBCC); its memory is reused.
+	// properties is copied from the content header and includes the BCC keys (see withBCC). Its
+	// memory is reused.
 	properties []byte
 	size, got  uint64 // announced and received size of the body, in bytes
 
-	// assembled is the part of a multi-frame body received so far. If target is set, assembled holds
-	// the ops for that target, with the body at their end.
+	// The field "assembled" is the part of a multi-frame body received so far. If target is set, the
+	// field holds the ops for that target, with the body at their end.
 	assembled []byte
 	target    *target
 
 	routed int // size of the route in bytes, if it was built for this message only
 	held   int // bytes counted in heldMemory
-	large  int // equals size for a large content, otherwise 0
+	large  int // for a large content, the same as the field "size"; otherwise 0
 	// reserved is set if the large content has a reservation: see awaitContents.
 	reserved bool
 }
@@ -111,7 +112,7 @@ func (ch *channel) basicPublish(arguments []byte) error {
 	return nil
 }
 
-// keepOptions copies options, which refer to the header's frame.
+// keepOptions stores a copy of o, because o points into the content header's frame.
 func (in *incoming) keepOptions(o queueargs.PublishOptions) {
 	if o.Sequence > 0 {
 		o.Producer = append(in.options.Producer[:0], o.Producer...)
@@ -227,7 +228,7 @@ func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions) []b
 }
 
 // assemble prepares for a multi-frame body. If the message goes to one group, the body is assembled
-// directly after the head of its op, so it can be submitted without another copy.
+// directly after the head of its op, so that the op can be submitted without copying the body again.
 func (ch *channel) assemble() {
 	in := &ch.incoming
 	if in.size >= largeContent {
@@ -246,7 +247,7 @@ func (ch *channel) assemble() {
 	}
 }
 
-// grow makes room for the next n bytes, which in.got already includes. It doubles the
+// grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
 // capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
 // four times the body's size. The announced size is not allocated up front, because the client may
 // never send that much.
@@ -293,8 +294,8 @@ func (ch *channel) enqueue(properties, body []byte) error {
 	return nil
 }
 
-// enqueueAssembled submits a message that was assembled as ops. A small one is appended
-// to the group's other ops.
+// enqueueAssembled submits a message that was assembled as ops. A small message is appended to the
+// group's other ops instead.
 func (ch *channel) enqueueAssembled() {
 	in, c := &ch.incoming, ch.conn
 	if r := c.followRoute(in.route); r != in.route {
@@ -356,8 +357,8 @@ func (ch *channel) endContent() {
 	*in = incoming{properties: properties, options: queueargs.PublishOptions{Producer: in.options.Producer[:0]}}
 }
 
-// unroutable handles a message without a queue: it is returned if it is mandatory, and
-// confirmed in either case.
+// unroutable handles a message that is routed to no queue. The message is returned if it is
+// mandatory, and is confirmed in either case.
 func (ch *channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	if mandatory {

@@ -44,7 +44,8 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid one.
 	}
-	// A conflicting queue may belong to a broker (remote) or a connection (orphan) that is gone.
+	// A conflicting queue may belong to a broker that is gone ("remote") or to a connection that is
+	// gone ("orphan").
 	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {
@@ -75,7 +76,7 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	}
 	c.exclusive = c.exclusive || m.Exclusive
 	ch.run(ctx, m.ID(), func(ctx context.Context) error {
-		if orphan != nil { // Its deletion is under way, and may wait for a majority.
+		if orphan != nil { // The orphan is being deleted, but that may be waiting for a majority.
 			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
 			if _, err := c.server.metadata.Change(ctx, ops); err != nil {
 				return err
@@ -97,8 +98,8 @@ func (s *Server) isElsewhere(q *topology.Queue) bool {
 	return q.Group >= entry.Volatile && q.Group != s.metadata.MemoryGroup()
 }
 
-// declareOrFind declares a queue that may exist. If the existing queue is deleted as unused before
-// the answer, declareOrFind retries.
+// declareOrFind declares a queue that may already exist. If the existing queue is deleted for being
+// unused before the client is answered, declareOrFind retries.
 func (ch *channel) declareOrFind(ctx context.Context, wanted topology.Queue, noWait bool) error {
 	metadata := ch.conn.server.metadata
 	for {
@@ -237,7 +238,7 @@ func (ch *channel) queueBind(ctx context.Context, m *amqp.QueueBind) error {
 		return err
 	}
 	if m.Queue == "" && m.RoutingKey == "" {
-		m.RoutingKey = name // As in RabbitMQ, if both are empty.
+		m.RoutingKey = name // As in RabbitMQ, the queue's name is then the routing key.
 	}
 	return ch.bind(ctx, m.ID(), m.NoWait, &amqp.QueueBindOk{}, topology.Binding{
 		Vhost: ch.conn.vhost, Source: topology.StripName(m.Exchange), Destination: name,
@@ -271,8 +272,8 @@ func (ch *channel) queueNamed(name string) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// queueFor finds the queue that a method names. The queue must exist and must not be exclusive to
-// another connection. The user must have the given permission.
+// queueFor finds the queue that is named in a method. The queue must exist and must not be
+// exclusive to another connection. The user must have the given permission.
 func (ch *channel) queueFor(name string, action topology.Action) (*topology.Queue, error) {
 	name, err := ch.queueNamed(name)
 	if err != nil {

@@ -13,7 +13,7 @@ type rejections struct {
 // rejection is a run of rejected messages from one queue in one group.
 type rejection struct {
 	from     *channelQueue
-	messages []entry.Range // nil once they are handed over
+	messages []entry.Range // nil once the messages are handed to their group
 	waits    bool          // the queue's previous rejection went to another group and must finish first
 }
 

@@ -16,7 +16,8 @@ import (
 )
 
 // A queue may be relocated while clients use it: see package relocation. Connections then:
-//   - hold back publishes to the queue while its Home has a Next (awaitRelocation);
+//   - hold back publishes to the queue while it is being relocated, that is, while its Home.Next
+//     is set (awaitRelocation);
 //   - report when all publishes routed earlier are submitted (Server.SettleRelocations);
 //   - reattach the queue's consumers to the new group (followQueues).
 //
@@ -32,22 +33,24 @@ const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
 type relocations struct {
-	// adopted is a value of Metadata.Relocations. All publishes routed at lower values are submitted.
+	// The field "adopted" holds a value of the counter Metadata.Relocations. All publishes that were
+	// routed while the counter was lower have been submitted.
 	adopted atomic.Uint64
-	// idle is set while no publish is buffered. The next publish is routed only after idle is
-	// cleared. committing counts the transactions being submitted.
+	// The flag "idle" is set while no publish is buffered. The next publish is routed only after the
+	// flag is cleared. The field "committing" counts the transactions being submitted.
 	idle       atomic.Bool
 	committing atomic.Int64
 }
 
-// whileIdle sets idle while f blocks. REQUIRES: all publishes are submitted.
+// whileIdle sets r.idle while f blocks. REQUIRES: all publishes are submitted.
 func (r *relocations) whileIdle(f func()) {
 	r.idle.Store(true)
 	f()
 	r.idle.Store(false)
 }
 
-// isSettled reports whether all publishes routed before Metadata.Relocations reached count are submitted.
+// isSettled reports whether the connection has submitted all publishes that it routed while
+// Metadata.Relocations was below count.
 func (r *relocations) isSettled(count uint64) bool {
 	return (r.idle.Load() || r.adopted.Load() >= count) && r.committing.Load() == 0
 }
@@ -68,8 +71,9 @@ func (s idleSlot) End() {
 	s.c.slot.End()
 }
 
-// SettleRelocations waits until all connections have submitted the publishes routed before Metadata.Relocations
-// reached count, or until ctx ends. It also makes consumers follow the relocated queues.
+// SettleRelocations waits until all connections have submitted the publishes that they routed while
+// Metadata.Relocations was below count, or until ctx ends. It also makes consumers follow the
+// relocated queues.
 func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
@@ -81,7 +85,7 @@ func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []t
 	}
 }
 
-// follow tells connections to reattach their consumers of the queues that changed group.
+// follow tells connections to reattach the consumers whose queues have changed group.
 func (s *Server) follow(queues []topology.RelocatedQueue) {
 	gone := make(map[entry.QueueID]bool)
 	for _, q := range queues {
@@ -130,7 +134,8 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			c.consumerCancelled(s.id) // No group reports the deletion to a consumer that was about to follow.
+			// The consumer was about to follow its queue, so no group tells it of the deletion.
+			c.consumerCancelled(s.id)
 		}
 	}
 	return true
@@ -187,7 +192,8 @@ func (c *connection) followQueue(s *consumer) {
 			then()
 		})
 	}
-	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single { // Attach first, so that it stays active.
+	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single {
+		// Attach to the new group before leaving the former one, so that the consumer stays active.
 		s.transferTag(next)
 		attach(func() { former.Leave(s.id, func() { c.forgetConsumer(s) }) })
 		return
@@ -230,8 +236,8 @@ func (s *consumer) spec() queue.Consumer {
 }
 
 // retarget handles a queue that was relocated between its lookup and the attach. err is the result
-// of the attach. If the attach succeeded, the consumer follows the queue later. If it failed,
-// retarget points the consumer at the new group and returns true, and the caller retries.
+// of the attach. If the attach succeeded, the consumer follows the queue later. If the attach
+// failed, retarget points the consumer at the new group and returns true, and the caller retries.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
 	q := c.currentRecord(s.queue)
@@ -298,7 +304,7 @@ func (c *connection) followRoute(r *route) *route {
 				q := c.currentRecord(&topology.Queue{ID: id, Group: b.id})
 				same = same && q.Group == b.id && q.Next == 0
 				if next.add(c, q) != nil {
-					return r // This broker can't reach the group, which is reported elsewhere.
+					return r // This broker can't reach the group. That error is reported elsewhere.
 				}
 			}
 		}
@@ -337,9 +343,10 @@ func (tx *transaction) followQueues(c *connection) {
 	}
 }
 
-// redirect appends a publish to the parts for its queues' current groups. If relocated is true it
-// handles only the queues that changed group, otherwise only the rest. It reports whether one of
-// those queues is about to be relocated.
+// redirect appends a publish to the transaction's part for each group that now has one of the
+// publish's queues. If the argument "relocated" is true, redirect handles only the queues that
+// changed group; if it is false, only the other queues. redirect reports whether one of the handled
+// queues is about to be relocated.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {

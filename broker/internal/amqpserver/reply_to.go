@@ -9,17 +9,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Direct reply-to (docs/compatibility.md 22):
+// Direct reply-to (docs/compatibility.md, behaviour 22) works as follows:
 //
 //  1. A requester consumes from the pseudo-queue replyTo.
 //  2. It publishes requests with replyTo as their reply_to. The broker replaces that by a
 //     name that is unique to the consumer.
 //  3. The responder publishes to that name through the default exchange.
 //
-// The unique name belongs to an exclusive, auto-delete queue, the reply queue, which the
-// broker declares for the consumer. So answers can come from any broker, and the queue is
-// deleted with the channel. RabbitMQ has no such queue, so clients can't see this one:
-// they can only declare it passively and publish to it.
+// The unique name belongs to the reply queue: an exclusive, auto-delete queue that the broker
+// declares for the consumer. So answers can come from any broker, and the queue is deleted with the
+// channel. RabbitMQ has no such queue, so the reply queue is hidden from clients: they can only
+// declare it passively and publish to it.
 
 const (
 	// replyTo is the pseudo-queue that requesters consume from.
@@ -28,7 +28,7 @@ const (
 	replyQueuePrefix = replyTo + "."
 )
 
-// isReplyQueue reports whether queue names a reply queue.
+// isReplyQueue reports whether the argument is the name of a reply queue.
 func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
 
 // WithoutReplyQueues returns queues without the reply queues. It reuses the slice.

@@ -23,8 +23,8 @@ type route struct {
 	relocations   uint64 // Metadata.Relocations before the route was computed or last checked
 	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
-	// byHeaders says that the route depends on each message's headers. If it is set, targets is
-	// unused.
+	// byHeaders says that the route depends on each message's headers. If it is set, the field
+	// "targets" is unused.
 	byHeaders bool
 	fanout    uint64          // number of queues
 	counts    *exchangeCounts // nil if the exchange isn't counted
@@ -45,8 +45,8 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required returns the ack quorum for a publish to t. least is the minimum that the publish's
-// headers ask for.
+// required returns the ack quorum for a publish to t. The argument "least" is the minimum that the
+// publish's headers ask for.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {
 		return t.quorum
@@ -67,10 +67,10 @@ type routeCache struct {
 	queues  []*topology.Queue
 }
 
-// find returns the route of a publish, or the error that it causes.
+// find returns the route of a publish, or the error that the publish causes.
 func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) {
 	// The version is read before the topology, so that a route is never older than the
-	// version says.
+	// version under which it is cached.
 	if version := c.server.metadata.Version(); version != rc.version || rc.weight > maxRoutes {
 		c.adoptRelocations()
 		rc.forget(c)
@@ -140,8 +140,8 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 	}
 }
 
-// make computes the route for key and any further keys. If headers is nil and routing needs the
-// headers, it returns a route with byHeaders set.
+// make computes the route for key and any further keys. If routing needs the message's headers and
+// the argument "headers" is nil, make returns a route with byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
 	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Relocations()}

@@ -104,7 +104,8 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	}
 }
 
-// If nobody uses the HTTP API, CountExchanges is never called, so it can't do the cleanup.
+// If nobody uses the HTTP API, CountExchanges is never called. The counts of deleted exchanges must
+// be dropped without it.
 func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	s := newTestServer(topology.New(), nil)
 	for i := range 3 * fewExchanges {

@@ -15,7 +15,7 @@ var errCredentials = errors.New("malformed credentials")
 const mechanisms = "PLAIN AMQPLAIN"
 
 // credentials takes the user and the password out of a SASL response.
-// known is false for a mechanism that is not offered.
+// The result "known" is false for a mechanism that is not offered.
 func credentials(mechanism, response string) (user, password string, known bool, err error) {
 	switch mechanism {
 	case "PLAIN":

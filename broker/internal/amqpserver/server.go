@@ -40,8 +40,8 @@ type Config struct {
 	Cluster          Cluster
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
-	// Bodies returns a reader of message bodies for one goroutine. The reader releases slot while it
-	// blocks. ctx cancels its waits for other brokers.
+	// Bodies returns a reader of message bodies for one goroutine. The reader releases the slot while
+	// it is blocked. ctx cancels the reader's waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
@@ -97,7 +97,7 @@ type Server struct {
 	serving sync.WaitGroup // listeners and connections
 }
 
-// New returns a server of the backend's queues.
+// New returns a server for the topology and the queues that metadata provides.
 func New(metadata Metadata, config Config) *Server {
 	config.HandshakeTimeout = cmp.Or(config.HandshakeTimeout, 10*time.Second)
 	if config.CallContext == nil {
@@ -232,9 +232,9 @@ func (s *Server) newConnection(socket net.Conn) *connection {
 	return c
 }
 
-// Stop closes the listeners, closes every connection with 320 CONNECTION_FORCED and
-// reason, and waits until all have ended. If ctx ends first, Stop closes their sockets. It
-// does not wait for clients to close the sockets of connections that have ended.
+// Stop closes the listeners, closes every connection with 320 CONNECTION_FORCED and the reason, and
+// waits until all connections have ended. If ctx ends first, Stop closes their sockets. Stop does
+// not wait for clients to close the sockets of connections that have ended.
 func (s *Server) Stop(ctx context.Context, reason string) {
 	defer s.closingSockets.close()
 	s.mu.Lock()
@@ -259,8 +259,8 @@ func (s *Server) Stop(ctx context.Context, reason string) {
 		c.abort(context.Cause(ctx))
 	}
 	s.closeHandshakes()
-	// Now a connection can only be blocked by a group's loop, if the disk hangs. A broker
-	// that can't stop is worse than one that leaks a goroutine.
+	// Now only a group's loop can block a connection, and only if the disk hangs. The wait is bounded,
+	// because a broker that can't stop is worse than one that leaks a goroutine.
 	timeout := time.NewTimer(closeTimeout)
 	defer timeout.Stop()
 	select {

@@ -23,7 +23,8 @@ func control(socket net.Conn, f func(fd int)) {
 // even if unread data is pending.
 func hungUp(socket net.Conn) (gone bool) {
 	control(socket, func(fd int) {
-		// POLLRDHUP has the value of EPOLLRDHUP, and POLLHUP and POLLERR are always reported.
+		// EPOLLRDHUP stands in for POLLRDHUP, which has the same value. Poll always reports POLLHUP
+		// and POLLERR, so they need not be requested.
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.EPOLLRDHUP}}, 0)
 		gone = err == nil && n > 0
 	})
@@ -46,8 +47,8 @@ func inspect(socket net.Conn) (s socketState) {
 		if err != nil {
 			return
 		}
-		// If the client doesn't read, its host gets window probes instead of data. Probes can be
-		// minutes apart, so one lost probe doesn't count. Last_ack_recv and Last_data_sent are ages,
+		// If the client doesn't read, its host gets TCP window probes instead of data. Probes can be
+		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are ages,
 		// not timestamps.
 		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
 		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// serveBlocked serves on TCP during an alarm, and returns the address.
+// serveBlocked makes s serve on TCP with publishers blocked by an alarm, and returns the address.
 func serveBlocked(t *testing.T, s *Server) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -89,7 +89,7 @@ func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 	}
 }
 
-// loseHost drops all packets that arrive for a connection.
+// loseHost simulates an unreachable client host: it drops all packets that arrive for a connection.
 func loseHost(t *testing.T, c *connection) {
 	control(c.socket, func(fd int) {
 		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}

@@ -5,21 +5,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A delivery is stale if it arrived before a pause of this process (SIGSTOP, a
-// hypervisor's pause): the group's leader may have declared this broker lost and given
-// the message to another consumer since. The pause detector counts pauses in epochs.
+// A delivery is stale if it arrived before a pause of this process (SIGSTOP, or a pause by the
+// hypervisor). During the pause, the group's leader may have declared this broker lost and given
+// the message to another consumer. The pause detector starts a new epoch after each pause.
 //
-//  1. Before each write to the socket the writer reads the epoch. If it has changed, the
+//  1. Before each write to the socket the writer reads the epoch. If the epoch has changed, the
 //     deliveries in the buffer are taken out again (removeStale).
-//  2. For each delivery of an earlier epoch it asks the group's gateway who owns the message
-//     (stillOwned). An Owned delivery is written, and a Reassigned one is skipped. If the answer is
-//     Unknown, it is held back, as are later deliveries to that consumer. Other frames are sent.
+//  2. For each delivery of an earlier epoch the writer asks the group's gateway which channel owns
+//     the message (stillOwned). If the answer is Owned, the delivery is written, and if it is
+//     Reassigned, the delivery is skipped. If it is Unknown, the delivery is held back, as are
+//     later deliveries to that consumer. Other frames are sent.
 //  3. When the leader has answered the gateway, Server.RecheckStale wakes the writers, and
 //     they recheck the held-back deliveries (writeStale).
 //
-// Data that the socket accepted before the pause can't be held back. Nor can the rest of a write in
-// progress, which is at most one buffer (64 KiB plus the delivery that filled it) or one large
-// body.
+// Data that the socket accepted before the pause can't be held back. The rest of a write in
+// progress can't be held back either. That rest is at most one buffer (64 KiB plus the delivery
+// that filled the buffer) or one large body.
 
 // stillOwned reports whether a possibly stale delivery can be written now. If not, it holds the
 // delivery back or skips it.
@@ -125,7 +126,8 @@ func (w *writer) removeStale() {
 }
 
 // skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). For a
-// basic.get it appends get-empty to kept, which fits because it is shorter than the delivery.
+// basic.get it appends get-empty to the buffer "kept". That frame fits because it is shorter than
+// the delivery that it replaces.
 func (w *writer) skipAcked(kept []byte, to *consumer) []byte {
 	if to.get {
 		return amqp.AppendMethod(kept, to.channel.number, &amqp.BasicGetEmpty{})

@@ -98,7 +98,7 @@ func (u *writerUnderTest) pause() { u.now = u.now.Add(pause.Threshold + 1) }
 func (u *writerUnderTest) take() *outgoing {
 	b, ok := u.conn.outbox.take(outgoing{})
 	if !ok {
-		u.t.Fatal("nothing to write")
+		u.t.Fatal("the outbox has ended, want a batch to write")
 	}
 	return &b
 }
@@ -139,7 +139,8 @@ func (u *writerUnderTest) expectWritten(want string) {
 	}
 }
 
-// Regression test: cancel-ok overtook held-back deliveries, although no delivery may follow it.
+// Regression test: cancel-ok overtook held-back deliveries, although no delivery may follow
+// cancel-ok.
 func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
@@ -175,8 +176,8 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 }
 
 // A client may ack all deliveries (tag 0) while some are still in the writer's buffer. Regression
-// test: when a pause removed those from the buffer, their credit was lost and the basic.get was not
-// answered.
+// test: when the writer removed those deliveries from the buffer after a pause, their credit was
+// lost and the basic.get was not answered.
 func TestDeliveriesAckedBeforeTheyAreWrittenAreCredited(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)

@@ -31,8 +31,8 @@ func (s *stalls) now() bool {
 	return s.mu.waits > 0
 }
 
-// begin starts calling c.checkHangup every watchInterval, until every begin is matched by an end. s must
-// belong to c.
+// begin starts calling c.checkHangup every watchInterval. The calls stop when end has been called
+// as often as begin. s must belong to c.
 func (s *stalls) begin(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

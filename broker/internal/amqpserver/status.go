@@ -86,7 +86,7 @@ func (c *connection) channelList() []*channel {
 	return list
 }
 
-// details names the channel and its connection.
+// details returns the names of the channel and of its connection.
 func (ch *channel) details() httpapi.ChannelDetails {
 	c := ch.conn
 	host, port := hostPort(c.socket.RemoteAddr())
@@ -110,7 +110,7 @@ func (ch *channel) describe() httpapi.Channel {
 	d.Counters = ch.counts
 	d.Counters.Confirm = ch.confirms.confirmed
 	c.outbox.mu.Unlock()
-	// Read published after confirmed, so that published is never the smaller value.
+	// Read the count of publishes after the count of confirms, so that it is never the smaller one.
 	d.Unconfirmed = ch.confirms.published.Load() - confirmed
 	return d
 }
@@ -164,7 +164,7 @@ func (s *Server) Count(t *figures.Totals) {
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.QueuesDeclared = n.queuesDeclared.Load()
-	// A connection that ends after this call is counted once: in open, not in ended.
+	// A connection that ends after this call is counted once: in "open", not in "ended".
 	open, ended := s.connections.counted()
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent

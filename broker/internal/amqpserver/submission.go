@@ -19,7 +19,7 @@ type submission struct {
 }
 
 // submit waits until the windows have room for a submission and hands it to the group.
-// slot and counted belong to the calling goroutine.
+// The arguments "slot" and "counted" belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
 	b.conn.server.held.addHuge(s.size)
@@ -32,10 +32,11 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 
 // submit submits a transaction's part for one group. It runs on a goroutine of tx.commit.
 //
-// result is called for each submission, with an error if no leader accepts it in time. A part with
-// acks is kept even then, and is retried in full with the next leader. The channel has already
-// forgotten the acked messages, so they would otherwise be delivered again as new ones. The acks
-// come last, so that they never apply without the publishes.
+// The callback "result" is called for each submission, with an error if no leader accepts the
+// submission in time. A part with acks does not time out: it is retried in full with the next
+// leader. The reason is that the channel has already forgotten the acked messages. If the acks were
+// dropped, those messages would be delivered again as new ones. The acks come last, so that they
+// never apply without the publishes.
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, Submission: gateway.Submission{
@@ -87,9 +88,9 @@ func (s *submission) complete(o raftgroup.Outcome) {
 // deadLetterBytes is the nominal size of a rejected message in the dead-letter window.
 const deadLetterBytes = 1 << 10
 
-// deadLetter hands rejected messages to the group's dead-letter worker. It blocks while the
-// connection has too many pending there. This throttles a client that rejects faster than the
-// worker publishes.
+// deadLetter hands rejected messages to the group's dead-letter worker. It blocks while too many of
+// the connection's messages wait to be dead-lettered. This throttles a client that rejects faster
+// than the worker publishes.
 func (b *groupBuffer) deadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range) {
 	size := 0
 	for _, r := range messages {

@@ -11,11 +11,11 @@ import (
 // writer when it takes the next batch. So counting needs no lock or atomic operation per message.
 // The shared counters are:
 //
-//	channel.counts          of a channel
-//	connection.counts       of all its channels
-//	connection.published    publishes on those channels
-//	connections.mu.ended    of the connections that have ended
-//	Server.exchanges        by exchange
+//	channel.counts          the counts of one channel
+//	connection.counts       the counts of all channels of a connection
+//	connection.published    the publishes on those channels
+//	connections.mu.ended    the counts of the connections that have ended
+//	Server.exchanges        the counts of each exchange
 //
 // The outbox's mutex guards the first three. Server.exchanges has atomic counters, which all
 // connections share. They are updated once per batch.
@@ -36,11 +36,11 @@ type tallied struct {
 	queued   uint64          // destination queues, summed over the publishes
 }
 
-// of returns the counters of a channel. They are valid until the next call. REQUIRES: the
+// of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
 // outbox's mutex is not held.
 func (t *tally) of(ch *channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
-// published counts a publish on route r with a body of size bytes.
+// published counts a publish on route r. size is the size of its body in bytes.
 func (t *tally) published(ch *channel, r *route, size uint64) {
 	e := t.entry(ch, r.counts)
 	e.Publish++

@@ -23,11 +23,11 @@ const (
 
 // transaction buffers a channel's publishes and settlements until tx.commit. Each group then gets
 // its part as one submission, which is applied atomically. A very large part is split into several
-// submissions. Owned by the channel's owner.
+// submissions. Owned by the goroutine that owns the channel.
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
-	returns     []byte // encoded basic.return of mandatory publishes without a queue
+	returns     []byte // encoded basic.return frames for unroutable mandatory publishes
 	bytes       int    // memory that the publishes will need in their groups; counted as held
 	relocations uint64 // Metadata.Relocations before the first publish
 }
@@ -35,7 +35,7 @@ type transaction struct {
 // txPart holds a transaction's ops for one group.
 type txPart struct {
 	buffer *groupBuffer
-	full   [][]byte // earlier ops, each txEntryBytes or a little more
+	full   [][]byte // earlier ops, in chunks of txEntryBytes or a little more
 	ops    []byte
 	// quorum is the strongest ack quorum among the part's publishes. It is at least the majority if
 	// there are settlements.
@@ -92,7 +92,7 @@ func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queuear
 	return nil
 }
 
-// dropTransaction forgets the open transaction of a channel that closes, if there is one.
+// dropTransaction forgets a closing channel's open transaction, if it has one.
 func (ch *channel) dropTransaction() {
 	if ch.tx != nil {
 		ch.conn.hold(-ch.tx.bytes)
