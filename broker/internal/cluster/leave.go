@@ -40,7 +40,7 @@ func wasRemoved(m *topology.Members, name string) bool {
 }
 
 // Drain returns the members with the named broker marked as draining, or nil if nothing changes. If
-// leaves is true, the broker is removed once it is drained.
+// the argument "leaves" is true, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		others := 0
@@ -88,7 +88,7 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 }
 
 // Resize returns the members with new numbers of copies and queue groups, or nil if nothing
-// changes. 0 keeps the current number. WithGroups describes the argument "up".
+// changes. An argument of 0 keeps the current number. WithGroups describes the argument "up".
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {

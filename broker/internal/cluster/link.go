@@ -12,12 +12,12 @@ import (
 
 const (
 	// gatewayWindow is the flow control window, in bytes, of the gateway link between two brokers.
-	// Submissions and bodies may fill bulkShare of it. The rest is reserved for messages that must
-	// not wait for them, mainly answers.
+	// Submissions and bodies may fill bulkShare bytes of the window. The rest is reserved for
+	// messages that must not wait behind them, mainly answers.
 	gatewayWindow = 16 << 20
 	bulkShare     = gatewayWindow / 2
-	// maxQueuedBytes bounds the queue of a full link. It holds answers, deliveries and calls, which
-	// are small and already limited at their source.
+	// maxQueuedBytes bounds the queue of a full link. The queue holds answers, deliveries and calls,
+	// which are small and already limited at their source.
 	maxQueuedBytes = 32 << 20
 )
 

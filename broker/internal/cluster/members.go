@@ -85,7 +85,7 @@ func isAlone(m *topology.Members) bool {
 // directory determines the names and supplies the addresses that the map "asked" lacks. If that map
 // and the directory have only this broker in common, the directory belongs to another cluster and
 // OpenLayout will refuse it. The argument "joins" is true if this broker has joined or is about to
-// join. The map then lists no other brokers.
+// join. In that case the map lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -117,7 +117,7 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 		return peers, nil
 	case joins && !member && wasRemoved(members, self):
 		return nil, fmt.Errorf("data directory: %w", ErrRemoved)
-	case joins && !member: // It would join again, carrying the votes it cast under its old name.
+	case joins && !member: // The broker would join again, with the votes it cast under its old name.
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(activeNames(members), ", "), self)
 	}

@@ -50,16 +50,16 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 		}
 		return m
 	}
-	m := change("the first members", 1)
+	m := change("after the first Align", 1)
 	if b := m.Member(3); m.Cluster == 0 || b.Backbone != "h3" || !slices.Equal(b.RaftIDs, []uint64{ids[2], replaced(1)}) || len(m.Groups) != 4 {
 		t.Errorf("the first members are %+v, want a cluster id, 4 groups, and b3 at h3 with both raft ids", m)
 	}
 	raft.Learners = []uint64{replaced(2)}
-	if m = change("b3 is replaced again", 2); m.Member(3).RaftID() != replaced(2) {
+	if m = change("after b3 is replaced again", 2); m.Member(3).RaftID() != replaced(2) {
 		t.Errorf("b3 is %+v, want its second replacement id", m.Member(3))
 	}
 	told.Backbones["b2"], amqp["b2"] = "new", []string{"amqp://new"}
-	if m = change("b2 has a new address", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
+	if m = change("after b2 gets a new address", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
 		t.Errorf("b2 is %+v, want its new URL and its old backbone address, unaffected by the leader's flags", m.Member(2))
 	}
 	// Check the layout that a broker builds from these members at its next start.
@@ -70,7 +70,8 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 	}
 }
 
-// The old ids of replaced brokers never vote. A group with two such ids would never elect a leader.
+// The old raft ids of replaced brokers never vote. A group with two such ids would never elect a
+// leader.
 func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 3, Groups: 1}, 0).NextVersion()
 	for i := range first.Brokers {
@@ -87,7 +88,7 @@ func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	}
 	for _, s := range sharesOf(m) {
 		if s.copies < 3 || s.copies > 4 || s.leads < 1 || s.leads > 2 {
-			t.Errorf("broker %d has %d copies and leads %d groups, want 3 or 4 and 1 or 2", s.number, s.copies, s.leads)
+			t.Errorf("broker %d has %d copies and leads %d groups, want 3 or 4 copies and 1 or 2 led groups", s.number, s.copies, s.leads)
 		}
 	}
 	if WithGroups(m, 5, everybody) != nil || WithGroups(m, 1, everybody) != nil || len(first.Groups) != 2 {

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// beat tells all brokers which groups this one leads. If all those groups are quiescent, the
-// backbone's hellos carry the beat instead.
+// beat tells all brokers which groups this broker leads. If all those groups are quiescent, the
+// backbone's periodic hello messages carry the beat instead.
 func (c *Cluster) beat() {
 	if c.beater.Quiescent() {
 		return
@@ -72,8 +72,9 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	}
 }
 
-// observeLeader records a group's leader and reports whether the term is new. It applies only if
-// the local raft node can't name the leader: the local copy is absent, new, or being dropped.
+// observeLeader records a group's leader and reports whether the term is new. It does so only if
+// the local raft node can't know the leader, because the local copy is absent, new, or being
+// dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
 	if w == nil || c.IsVoter(g) && c.Layout.HasCopy(c.Layout.self, g) || !c.Trusted(from) || !w.IsNewTerm(term) {
@@ -175,7 +176,7 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func())
 }
 
 // sendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
-// The gateway must then resume; sendRefusals asks it to as soon as the link works again.
+// The gateway must then resume its session. sendRefusals asks for that once the link works again.
 func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	if c.SendTo(to, gateway.ToGateway, m) {
 		return true

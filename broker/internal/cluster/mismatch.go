@@ -11,8 +11,8 @@ import (
 const mismatchDelay = time.Second
 
 // checkLayout compares this broker's numbers of copies and groups with another broker's. Brokers
-// that disagree on copies compute different raft ids and can't exchange raft messages. In that case
-// this broker stops with an error, unless it already serves clients.
+// that disagree on the number of copies compute different raft ids and can't exchange raft
+// messages. In that case this broker stops with an error, unless it already serves clients.
 func (c *Cluster) checkLayout(name string, copies, groups int) {
 	own := c.Layout
 	if copies == 0 || copies == own.Copies() && groups == own.Groups() || own.Members().Version > 0 {
@@ -33,8 +33,8 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 }
 
 // checkRelease recognizes a broker of release 0.1.0, which announces neither a format level nor a
-// phase. If the cluster is still at level 0, a starting broker stops with an error, because it would
-// write entries that the other can't read.
+// phase. If this broker is starting and the cluster is still at level 0, this broker stops with an
+// error, because it would write entries that the old broker can't read.
 func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
 	if level > 0 || phase != PhaseUnknown || !c.firstMismatch(name) {
 		return

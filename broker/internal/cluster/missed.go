@@ -10,28 +10,30 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A broker "misses" another if it can't reach it, and reports that to the remaining brokers. A
-// leader with a cut link thus learns that the other end is alive, and transfers leadership to a
-// broker that reaches both ends.
+// A broker "misses" another broker if it can't reach that broker, and it reports this to the
+// remaining brokers. A leader with a cut link thus learns that the other end is alive, and transfers
+// leadership to a broker that reaches both ends.
 //
 // "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
-// A sends it to every broker it reaches. A receiver that also reaches B tells both A and B that the
-// other is alive and misses it, because a link that works in only one direction is useless too.
+// A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
+// is alive and misses A, and tells B the same about A. Both are told, because a link that works in
+// only one direction is as useless as a cut link.
 
 const (
 	// missAfter is how long a broker must be silent to be missed. It is short enough that leadership
 	// is transferred before the broker counts as down (backbone.Config.Silence) and its clients' unacked
 	// deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// meetTime is how long a newly started broker may take to connect to all others, which retry
-	// about once a second. Until then a missing connection does not indicate a cut link.
+	// meetTime is how long a newly started broker may take to connect to all other brokers. They retry
+	// about once a second. During this time, a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
 	// missedLifetime is how long a report stays valid. Brokers repeat reports with each beat.
 	missedLifetime = 10 * elect.BeatInterval
 	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
 	pauseThreshold = 5 * elect.BeatInterval
-	// During busyFor after a pause, this broker misses only brokers that are down, not silent ones.
+	// For the time busyFor after a pause, this broker misses only brokers that are down, not brokers
+	// that are merely silent.
 	// Short silences are normal on a busy machine, and changing leaders would only add delay.
 	busyFor = 10 * time.Second
 )
@@ -97,7 +99,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 func (c *Cluster) misses(now time.Time, name string) bool {
 	switch c.peers.get(name).state {
 	case peerWiped:
-		return false // It is reachable, just not trusted.
+		return false // The broker is reachable, just not trusted.
 	case peerAway:
 		return now.Sub(c.missed.awake) > missAfter
 	}
@@ -181,8 +183,9 @@ func (c *Cluster) countMissed(now time.Time) {
 	}
 }
 
-// missedByAll reports whether every living broker misses the named one. If so, reports relayed on
-// its behalf are stale: they were sent before all had noticed its death. REQUIRES: missed.mu held.
+// missedByAll reports whether every living broker misses the named broker. If so, reports relayed
+// on that broker's behalf are stale: they were sent before all brokers had noticed its death.
+// REQUIRES: missed.mu held.
 func (c *Cluster) missedByAll(name string) bool {
 	for _, by := range append(c.others(), c.Layout.self) {
 		if _, misses := c.missed.mu.links[cutLink{by, name}]; by != name && !misses {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 )
 
-// tick ticks all clusters for the duration d.
+// tick calls Tick on every broker of the network, once per beat interval, for the duration d.
 func (n testNetwork) tick(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(elect.BeatInterval) {
 		for _, b := range n {
@@ -48,7 +48,7 @@ func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
 	})
 }
 
-// One end notices the cut first, and must not transfer leadership to the other end.
+// One end of a cut link notices the cut first. It must not transfer leadership to the other end.
 func TestALinkIsCutForBothEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -91,7 +91,7 @@ func TestStartingBrokerIsNotMissed(t *testing.T) {
 		for range 10 {
 			n.tick(meetTime / 15)
 			if missed := n["b1"].Missed()["b1"] + n["b2"].Missed()["b1"]; missed > 0 {
-				t.Fatal("b1 is reported as missed, although it just has not connected to b3 yet")
+				t.Fatal("b1 is reported as missed, although the only cause is that it has not connected to b3 yet")
 			}
 		}
 	})
@@ -141,7 +141,7 @@ func TestFirstBrokerToNoticeADeadPeerIsNotMissed(t *testing.T) {
 		since := time.Now()
 		for tick(2); time.Since(since) < time.Second; tick(1) {
 			if missed := n["b1"].Missed(); missed["b1"] > 0 {
-				t.Errorf("%v after all noticed b3's death, Missed = %v; want b1 not missed", time.Since(since), missed)
+				t.Errorf("%v after all brokers noticed b3's death, Missed = %v; want b1 not missed", time.Since(since), missed)
 			}
 		}
 	})

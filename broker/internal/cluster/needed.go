@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Needed returns the raft ids of the members that must keep running for a group led here. Draining
-// brokers don't count as up to date, because an operator may stop them at any moment. Called on the
-// group's loop.
+// Needed returns the raft ids of the members that must keep running for a group that this broker
+// leads. Draining brokers don't count as up to date, because an operator may stop them at any
+// moment. Needed is called on the group's loop.
 func (e *election) Needed() []uint64 {
 	last, layout := e.node.Status().Last.Index, e.cluster.Layout
 	upToDate := []uint64{layout.id}
@@ -21,7 +21,8 @@ func (e *election) Needed() []uint64 {
 	return neededOf(layout.id, e.node.Members().Voters, upToDate)
 }
 
-// hasNearlyAll reports whether a mirror is reachable and at most maxLearnerLag entries behind last.
+// hasNearlyAll reports whether a mirror is reachable and at most maxLearnerLag entries behind the
+// index "last".
 func hasNearlyAll(m replicate.Mirror, last uint64) bool {
 	return m.Heard && !m.NeedsSnapshot && m.Match+maxLearnerLag >= last
 }

@@ -31,16 +31,16 @@ func ReadOpened(data string) (address, secret string, err error) {
 	return o.Backbone, o.Secret, err
 }
 
-// KeepOpened writes openedFile durably. The file takes effect once the members have the address
-// too.
+// KeepOpened writes openedFile durably. The file takes effect only once the stored members also
+// contain the backbone address.
 func KeepOpened(data, address, secret string) error {
 	content, _ := json.Marshal(opened{address, secret}) // Can't fail for this type.
 	return writeDurably(filepath.Join(data, openedFile), append(content, '\n'))
 }
 
-// WithBackbone returns a standalone broker's members with its backbone address set. copies is the
-// number of copies per queue once there are enough brokers, and groups is the number of queue
-// groups. For both, 0 means a cluster's default.
+// WithBackbone returns a standalone broker's members with its backbone address set. The argument
+// "copies" is the number of copies per queue once there are enough brokers, and "groups" is the
+// number of queue groups. For both, 0 selects the default for a cluster.
 func WithBackbone(m *topology.Members, address string, copies, groups int) (*topology.Members, error) {
 	have := len(m.Groups) - 1
 	switch {

@@ -39,7 +39,7 @@ func (c *Cluster) welcome(name string) {
 			e.elector.PeerUp(now, name)
 		})
 	}
-	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil { // The broker leads its in-memory queues.
+	if w := c.Gateways.Get(c.Layout.VolatileGroup(name)); w != nil { // The peer leads its own in-memory queues.
 		w.SetLeader(name, 1)
 		w.LinkRestored(name)
 	}
@@ -57,7 +57,7 @@ func (c *Cluster) PeerDown(name string) {
 	c.statuses.setUses(name, nil)
 	c.mu.Lock()
 	delete(c.mu.mismatches, name)
-	delete(c.mu.refusals, name) // Its gateways start afresh after a restart.
+	delete(c.mu.refusals, name) // The peer's gateways start afresh after a restart.
 	c.mu.Unlock()
 	c.applied.peerLost(name)
 	c.ApplyAlarms()
@@ -89,7 +89,8 @@ func (c *Cluster) PeerDown(name string) {
 const linksBreakWithin = time.Second
 
 // allLinksBroke reports whether every link to another broker was down within the last
-// linksBreakWithin. A virtual machine has no other sign that it was paused.
+// linksBreakWithin. For a broker in a virtual machine, this is the only sign that the machine was
+// paused.
 func (c *Cluster) allLinksBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
 		return time.Since(c.peers.get(name).since) > linksBreakWithin

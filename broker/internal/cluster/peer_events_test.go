@@ -23,7 +23,7 @@ func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 				n.tick(c.between)
 				b.PeerDown("b3")
 				if got := b.Pause.Epoch(); got != c.want {
-					t.Errorf("%d pauses were counted, want %d", got, c.want)
+					t.Errorf("the broker counted %d pauses, want %d", got, c.want)
 				}
 			})
 		})

@@ -19,7 +19,7 @@ const (
 	// peerTrusted means that the peer is reachable and takes part in the cluster.
 	peerTrusted
 	// peerWiped means that the peer is reachable, but has lost its data, including the votes and
-	// acks that it gave. It takes part again when it is a member under its replacement id.
+	// acks that it gave. It takes part again once it is a member under its replacement raft id.
 	peerWiped
 )
 
@@ -50,7 +50,8 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// The mutex "saving" is held while the file at path is written. saved is the file's content.
+	// The mutex "saving" is held while the file at path is written. The field "saved" holds the
+	// file's content.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -59,7 +60,7 @@ type peers struct {
 		sync.Mutex
 		byName map[string]*peer
 		// incarnations holds each broker's trusted incarnation. A broker that connects with a different
-		// one has lost its data.
+		// incarnation has lost its data.
 		incarnations map[string]uint64
 	}
 }
@@ -82,8 +83,8 @@ func (p *peers) add(name string) {
 }
 
 // up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its
-// incarnation matches the known one. If none is known and the broker is not a replacement, this
-// method persists the incarnation and then trusts the broker.
+// incarnation matches the known one. If no incarnation is known and the broker is not a
+// replacement, this method persists the incarnation and then trusts the broker.
 func (p *peers) up(name string, incarnation uint64) (trusted bool, known uint64) {
 	joined := p.layout.joinedIncarnation(name)
 	p.mu.Lock()
@@ -131,8 +132,8 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	return admitted
 }
 
-// hearsJoined reports whether id shows that a seemingly wiped peer has in fact joined with its
-// current data. If so, it sets peer.joined.
+// hearsJoined reports whether the raft id proves that a peer, which seemed to be wiped, has in fact
+// joined with its current data. If so, it sets peer.joined.
 func (p *peers) hearsJoined(name string, id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,7 +145,8 @@ func (p *peers) hearsJoined(name string, id uint64) bool {
 	return true
 }
 
-// joinedAs returns the peer that joined with a raft id not yet in the members, or "".
+// joinedAs returns the peer that joined with the given raft id and is not yet listed in the
+// members, or "".
 func (p *peers) joinedAs(id uint64) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,7 +173,8 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// names returns the members that match, ordered by broker number. self is true for this broker.
+// names returns the members for which match returns true, ordered by broker number. The argument
+// "self" of match is true for this broker.
 func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -247,7 +250,8 @@ func (c *Cluster) Reaches(number uint64) bool {
 	return b != nil && (b.Name == c.Layout.self || c.Trusted(b.Name))
 }
 
-// lostAfter is how long a broker must be unreachable before its new copies go to other brokers.
+// lostAfter is how long a broker must be unreachable before the new copies that were assigned to it
+// are reassigned to other brokers.
 const lostAfter = 30 * time.Second
 
 // Lost reports whether the given broker is unknown or has been unreachable for lostAfter.

@@ -22,8 +22,8 @@ const startTimeout = 3 * time.Second
 
 // AllRestarting reports whether the whole cluster is restarting, so that no broker serves clients. It
 // waits up to startTimeout for every other broker to announce PhaseStarts after applying the
-// topology's entry at index. A silent broker may be alive and have clients, so the result is then
-// false.
+// topology's entry at index. If a broker stays silent, the result is false, because that broker may
+// be alive and have clients.
 func (c *Cluster) AllRestarting(ctx context.Context, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -49,7 +49,7 @@ func TestPhaseIsForgottenWhenAPeerIsLost(t *testing.T) {
 	go func() { answered <- a.allRestarting(t.Context(), 7, []string{"b"}) }()
 	a.set("b", 7, 7, PhaseStarts)
 	if !<-answered {
-		t.Error("allRestarting used the phase from before the broker left")
+		t.Error("allRestarting = false, want true: the phase that b announced before it was lost must be forgotten")
 	}
 }
 

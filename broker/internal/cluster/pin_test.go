@@ -72,7 +72,7 @@ func TestPinRejectsInvalidPlacements(t *testing.T) {
 		{1, "b1 b2 b4", "b4 can't be reached"},
 	} {
 		if _, err := Pin(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("group %d to %s: Pin returned %v, want an error with %q", c.group, c.to, err, c.says)
+			t.Errorf("pinning group %d to %s: Pin returned %v, want an error with %q", c.group, c.to, err, c.says)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	} {
 		p := cmp.Or(Rebalance(c.after, everybody, func(uint64) bool { return false }), c.after).Groups[1]
 		if !slices.Equal(p.Brokers, c.want) || !slices.Equal(p.Before, before) {
-			t.Errorf("after the command \"%s\", the group moves from %v to %v, want from %v to %v", c.command, p.Before, p.Brokers, before, c.want)
+			t.Errorf("after the command \"%s\", the group moves from brokers %v to %v, want a move from %v to %v", c.command, p.Before, p.Brokers, before, c.want)
 		}
 	}
 }

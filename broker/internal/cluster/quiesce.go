@@ -13,10 +13,10 @@ import (
 // design.
 
 const (
-	// lateAnswers is how long after quiescing a leader still expects answers to earlier messages.
-	// After that, a mirror's answer means that the mirror is behind.
+	// lateAnswers is how long a leader still expects answers to earlier messages after its group
+	// became quiescent. After that time, an answer from a mirror means that the mirror is behind.
 	lateAnswers = 2 * raftgroup.TickInterval
-	// behindTicks is how many ticks a lagging mirror waits before it asks the leader.
+	// behindTicks is how many ticks a lagging mirror waits before it asks the leader for an update.
 	behindTicks = 4
 )
 
@@ -26,7 +26,7 @@ func (e *election) MayQuiesce(now time.Time) bool {
 	if c.Alone() {
 		return true
 	}
-	if !e.loop.Quiescent() && !e.elector.MayQuiesce(now) { // A quiescent loop has had no input since this check.
+	if !e.loop.Quiescent() && !e.elector.MayQuiesce(now) { // A quiescent loop has passed this check and has had no input since.
 		return false
 	}
 	if e.elector.Leads() {

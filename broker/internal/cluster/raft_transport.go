@@ -16,7 +16,7 @@ import (
 type raftTransport struct {
 	cluster *Cluster
 	group   entry.GroupID
-	// head, names and envelopes are buffers.
+	// The fields "head", "names" and "envelopes" are buffers that Send reuses.
 	head      []byte
 	names     []string
 	envelopes []replicate.Envelope
@@ -46,7 +46,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 		var failed *backbone.SendError
 		if errors.As(err, &failed) {
 			for _, r := range failed.Refusals {
-				// This runs later on the loop, so raft is not reentered while it sends.
+				// The report is handled later on the loop, so raft is not reentered while it sends.
 				t.cluster.elections.Get(t.group).reportUnreachable(r.To)
 			}
 		}

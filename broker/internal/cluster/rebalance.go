@@ -8,9 +8,10 @@ import (
 )
 
 // WithGroups returns the members extended to the given number of queue groups, or nil if there are
-// enough. A new group goes to the brokers with the fewest copies; of these, the broker that leads
-// the fewest groups is its preferred leader. Its log begins with the current raft ids. The function
-// "up" reports whether a broker is reachable. Unreachable brokers get a copy only as a last resort.
+// enough groups. A new group goes to the brokers with the fewest copies; of these, the broker that
+// leads the fewest groups is the preferred leader. The group's log begins with the current raft ids
+// of its brokers. The function "up" reports whether a broker is reachable. Unreachable brokers get
+// a copy only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -72,8 +73,8 @@ func sharesOf(m *topology.Members) (all []*share) {
 // function "up" reports whether a broker is reachable; an unreachable broker gets no new copy.
 //
 // A group is rebalanced for these reasons, in order of priority:
-//   - One of its brokers is draining. That broker keeps its copy if it stays in the cluster and no
-//     other broker can take the copy.
+//   - One of its brokers is draining. However, that broker keeps its copy if it will stay in the
+//     cluster and no other broker can take the copy.
 //   - The group has too few or too many copies.
 //   - One broker has two more copies than another, or is the preferred leader of two more groups.
 //
@@ -118,9 +119,9 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	return withLeadersSpread(m, active)
 }
 
-// shouldReverse reports whether a rebalancing step should be reversed: a destination broker is lost or
-// draining, or an operator has lowered the number of copies. This lets an operator cancel a step
-// that is stuck.
+// shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
+// destination broker is lost or draining, or if an operator has lowered the number of copies. An
+// operator can thus cancel a step that is stuck.
 func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
 	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
 		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
@@ -148,7 +149,8 @@ func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *to
 	return then, steps
 }
 
-// wantedCopies returns the next placement of a group that is on the given brokers, or nil to keep it.
+// wantedCopies returns the next placement of a group that is on the given brokers, or nil if the
+// current placement stays.
 func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
@@ -195,12 +197,12 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 		return nil
 	}
 	if !isMajority(wanted, up) {
-		return nil // The new placement could not confirm anything.
+		return nil // Without a reachable majority, the new placement could not confirm anything.
 	}
 	return wanted
 }
 
-// isMajority reports whether most of the brokers can be reached.
+// isMajority reports whether a majority of the given brokers is reachable.
 func isMajority(brokers []uint64, up func(uint64) bool) bool {
 	there := 0
 	for _, number := range brokers {
@@ -268,7 +270,7 @@ func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
 }
 
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
-// returns the new members, or nil if no such change helps. All copies stay.
+// returns the new members, or nil if no such change helps. No copy is moved.
 func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

@@ -15,7 +15,7 @@ func everybody(uint64) bool { return true }
 
 func nobody(uint64) bool { return false }
 
-// settle rebalances until no group needs to change, completing each step.
+// settle rebalances until no group needs to change. It marks each step as complete at once.
 func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topology.Members, int) {
 	for moves := 0; ; moves++ {
 		next := Rebalance(m, everybody, nobody)
@@ -48,7 +48,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups")}, 0).NextVersion()
 		m.Cluster = 1
 		if after, moves := settle(t, m); moves > 0 {
-			t.Fatalf("a new cluster is uneven: %+v became %+v", m, after)
+			t.Fatalf("a new cluster needed rebalancing, want it balanced from the start: %+v became %+v", m, after)
 		}
 		for range rapid.IntRange(1, 8).Draw(t, "changes") {
 			next := m.NextVersion()
@@ -90,7 +90,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 			copies := func(s *share) int { return s.copies }
 			leads := func(s *share) int { return s.leads }
 			if spread(active, copies) > 1 || spread(active, leads) > 2 {
-				t.Fatalf("copies differ by %d, leaders by %d, want at most 1 and 2: %+v", spread(active, copies), spread(active, leads), m.Groups)
+				t.Fatalf("the brokers differ by %d in copies held and by %d in groups led, want at most 1 and 2: %+v", spread(active, copies), spread(active, leads), m.Groups)
 			}
 		}
 	})
@@ -174,7 +174,7 @@ func TestLeavingBrokerStaysWhileNeededForAMajority(t *testing.T) {
 			}
 		}
 		if gone != want {
-			t.Errorf("while %s is leaving and b2 is unreachable, the removed broker is %d, want %d", name, gone, want)
+			t.Errorf("while %s is leaving and b2 is unreachable, the broker that loses its copy is %d, want %d (0 means none)", name, gone, want)
 		}
 	}
 }

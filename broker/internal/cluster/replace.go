@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The package's documentation has the steps by which a broker that lost its data is replaced.
+// The package documentation lists the steps that replace a broker that has lost its data. Such a
+// broker is called "wiped".
 
 const (
 	// notifyInterval is how often a broker is told that it has lost its data.
@@ -28,15 +29,15 @@ var ErrDataLost = errors.New("broker: this broker has lost its data, and restart
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
 // broker is trusted, is a replacement, or joined under a former member's name. The last two kinds
-// need no trust, because their raft ids are new. Also, such a broker may already lead the topology
-// before a peer that was down learns of its membership.
+// need not be trusted, because their raft ids are new. Their messages must also be accepted because
+// such a broker may already lead the topology before a peer that was down learns of its membership.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
 }
 
 // mayReceiveRaft reports whether raft messages may be sent to a broker. A wiped broker that still
-// has its initial id must get none, or it would act as a member.
+// has its initial raft id must get no messages, or it would act as a member.
 func (c *Cluster) mayReceiveRaft(name string) bool {
 	p := c.peers.get(name)
 	return p.state != peerWiped || IsReplacement(p.incarnation) || p.joined
@@ -127,7 +128,7 @@ func (p *peers) replace(name string, replacement uint64) {
 }
 
 // replacements returns the ids of the reachable replacements that the groups should have as
-// members, by name. Each is either trusted already or approved by an operator.
+// members, by name. Each of these replacements is already trusted, or an operator has approved it.
 func (p *peers) replacements(now time.Time) map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -149,7 +150,7 @@ func (p *peers) replacements(now time.Time) map[string]uint64 {
 func (c *Cluster) admitReplacements(m replicate.Members) {
 	admitted := c.peers.admit(m)
 	if len(admitted) > 0 {
-		c.Spawn(c.peers.save) // If a crash interrupts the save, they are admitted again.
+		c.Spawn(c.peers.save) // If a crash interrupts the save, these brokers are admitted again.
 	}
 	for _, name := range admitted {
 		c.Logger.Warn("a broker with a new data directory was admitted as a new member", "broker", name)
@@ -157,8 +158,8 @@ func (c *Cluster) admitReplacements(m replicate.Members) {
 	}
 }
 
-// AwaitVote waits until this broker, if it is a replacement, votes in all groups. Before that the
-// cluster could not survive the loss of another broker.
+// AwaitVote waits until this broker, if it is a replacement, is a voter in all groups. Until then,
+// the cluster cannot survive the loss of another broker.
 func (c *Cluster) AwaitVote(ctx context.Context) error {
 	if !c.Layout.replaced {
 		return nil
@@ -166,8 +167,8 @@ func (c *Cluster) AwaitVote(ctx context.Context) error {
 	return c.AwaitMembers(ctx, c.Layout.self, func(m replicate.Members) bool { return slices.Contains(m.Voters, c.Layout.id) })
 }
 
-// AwaitMembers waits until wanted returns true for every group that has a copy on both this broker
-// and the named one.
+// AwaitMembers waits until the function "wanted" returns true for every group that has a copy on
+// both this broker and the named broker.
 func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(replicate.Members) bool) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()

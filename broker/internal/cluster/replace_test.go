@@ -37,7 +37,7 @@ func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	b1.peers.record("b2", 99)
 	b1.meet("b2")
 	if b1.Trusted("b2") || b1.AcceptsRaft("b2") || b1.mayReceiveRaft("b2") {
-		t.Error("a wiped broker is trusted or exchanges raft messages")
+		t.Error("b1 trusts the wiped broker b2 or exchanges raft messages with it, want neither")
 	}
 	b1.Tick()
 	if !errors.Is(b2.failure, ErrDataLost) {

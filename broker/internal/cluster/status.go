@@ -16,14 +16,14 @@ const (
 	// one lost message can't keep publishers blocked.
 	alarmInterval = time.Second
 	alarmMemory   = 30 * time.Second
-	// announceDelay delays announcing a change in connection and channel counts, so that one
-	// announcement covers many changes.
+	// announceDelay is how long a broker waits before it announces a change in its connection and
+	// channel counts, so that one announcement covers many changes.
 	announceDelay = 10 * time.Millisecond
 )
 
 // statuses holds the announced status of every broker, including this one: client addresses, memory
 // or disk alarm, and the usage of vhosts and users with limits. As in RabbitMQ, one broker's alarm
-// blocks publishers on all brokers, because their messages are copied to its disk.
+// blocks publishers on all brokers, because their messages are copied to that broker's disk.
 type statuses struct {
 	mu struct {
 		sync.Mutex
@@ -34,7 +34,8 @@ type statuses struct {
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// The mutex "blocking" is held during calls of OnAlarm. blocked is the reason in the last call.
+	// The mutex "blocking" is held during calls of OnAlarm. The field "blocked" is the reason that
+	// was passed in the last call.
 	blocking sync.Mutex
 	blocked  string
 }
@@ -87,7 +88,7 @@ func (s *statuses) setAddresses(name string, addresses []string) {
 }
 
 // announceStatus sends this broker's status to another broker. The lock keeps announcements in
-// order, because the last one wins.
+// order, because the receiver keeps the last one that arrives.
 func (c *Cluster) announceStatus(to string) {
 	announcing := &c.links.Get(to).announcing
 	announcing.Lock()

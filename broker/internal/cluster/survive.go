@@ -19,7 +19,7 @@ var ErrLost = errors.New("this broker's cluster has lost most of its brokers, an
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If name is "", it tries to infer the
-// broker's name from the data directory. See OpenLayout for identity and logged.
+// broker's name from the data directory. OpenLayout describes the arguments "identity" and "logged".
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -47,7 +47,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 		}
 		layout := NewLayout(LayoutConfig{}, members, identity)
 		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
-			joined := layout.joinedIncarnation(n) // Brokers that joined later are not in the file.
+			joined := layout.joinedIncarnation(n) // Brokers that joined later are not in peersFile.
 			return others[n] != 0 || joined != 0 && joined != identity&identityMask
 		})
 		if len(own) != 1 {
@@ -68,7 +68,8 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 }
 
 // Survivor returns the members of a new cluster founded on this broker's data. All other brokers
-// are marked as lost. address is this broker's backbone address; "" keeps the previous one.
+// are marked as lost. The argument "address" is this broker's backbone address; "" keeps the
+// previous address.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
 	next := known.NextVersion()

@@ -41,7 +41,8 @@ func (s *statuses) setUses(name string, numbers []uint64) {
 	s.mu.uses[name] = uses
 }
 
-// UseElsewhere sums the usage of a vhost or user that the other reachable brokers last announced.
+// UseElsewhere returns the total usage of a vhost or user on the other reachable brokers, according
+// to their last announcements.
 func (c *Cluster) UseElsewhere(of topology.LimitOf) (sum topology.Use) {
 	number, others := numberOf(of), c.others()
 	c.statuses.mu.Lock()

@@ -7,16 +7,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// backlog holds the unfinished jobs of one queue, in the order of Take. Guarded by Worker.mu.
+// backlog holds the unfinished jobs of one queue, in the order in which Worker.Take received them.
+// It is guarded by Worker.mu.
 type backlog struct {
 	jobs []*Job
 	next int // the worker has handled jobs[:next]
-	// queued is true while the backlog is runnable or blocked, or the worker is handling jobs[next].
+	// queued is true while the backlog is runnable or blocked, or while the worker handles jobs[next].
 	queued bool
 }
 
-// merge adds the messages of the following jobs to the next job, up to about lookupSize, and returns
-// that job. That way their log entries are read only once. The emptied jobs finish together with it.
+// merge returns the next job, after moving the messages of later jobs into it, up to about
+// lookupSize messages. That way the log entries of these messages are read only once. The emptied
+// jobs finish together with the returned job.
 func (b *backlog) merge() *Job {
 	j := b.jobs[b.next]
 	if j.merged || j.Cancelled() {
@@ -58,8 +60,8 @@ func (w *Worker) enqueue(j *Job) {
 	}
 }
 
-// next waits for a job that is not blocked. Once the worker has stopped, next returns each
-// remaining job, even a blocked one, and then nil.
+// next waits for a job that is not blocked, and returns it. Once the worker has stopped, the calls
+// return the remaining jobs one by one, even blocked ones, and then nil.
 func (w *Worker) next() (j *Job, stopped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

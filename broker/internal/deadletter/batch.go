@@ -8,11 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// batchBytes is the approximate size of the messages that the worker buffers to put them in order.
+// batchBytes is the approximate total size of the messages that the worker buffers in order to
+// restore their order.
 const batchBytes = 4 << 20
 
 // batch is a set of dead messages that are read together. Reading a message reads its whole log
-// entry. So messages that died out of order are read in log order, and buffered until their turn.
+// entry. So messages that did not die in log order are still read in log order, and are buffered
+// until it is their turn.
 type batch struct {
 	bodies   bodyReader
 	group    entry.GroupID
@@ -23,7 +25,8 @@ type batch struct {
 	entered  []*groupWindow
 }
 
-// batches yields each message in order, with its batch, in which it is the current message.
+// batches yields each message in order, together with its batch. The yielded message is the batch's
+// current message.
 func batches(bodies bodyReader, group entry.GroupID, messages []Message) iter.Seq2[*batch, *Message] {
 	return func(yield func(*batch, *Message) bool) {
 		for rest := messages; len(rest) > 0; {
@@ -55,8 +58,8 @@ func (b *batch) content() (entry.Content, error) {
 
 func byEntry(a, b Message) int { return cmp.Compare(a.Ref.Index, b.Ref.Index) }
 
-// readAhead buffers the messages from the current one on. It stops at the first error, which
-// content reports when it retries that read.
+// readAhead buffers the current message and all later ones. It stops at the first error. The method
+// "content" reports that error when it retries the read.
 func (b *batch) readAhead() {
 	order := make([]int, len(b.messages)-b.at)
 	for i := range order {
@@ -76,8 +79,8 @@ func (b *batch) readAhead() {
 	}
 }
 
-// enters reports whether the batch may submit to a group: its window has room, or had room for an
-// earlier message of the batch. REQUIRES: Worker.mu held.
+// enters reports whether the batch may submit to a group. It may if the group's window has room, or
+// had room for an earlier message of the batch. REQUIRES: Worker.mu held.
 func (b *batch) enters(g *groupWindow) bool {
 	if slices.Contains(b.entered, g) {
 		return true

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// blocker holds the backlogs that wait for one event: room in a group's window, a refresh of the
-// topology, or the end of a queue's relocation. Guarded by Worker.mu.
+// blocker holds the backlogs that wait for one event: room in a group's window (see groupWindow), a
+// refresh of the topology, or the end of a queue's relocation. It is guarded by Worker.mu.
 type blocker struct {
 	blocked []*backlog
 }
@@ -54,8 +54,8 @@ type groupWindow struct {
 	full     blocker
 }
 
-// hasRoom reports whether more may be submitted to the group. The limit is soft: the rest
-// of a batch may follow, so that its messages are not read again.
+// hasRoom reports whether more dead letters may be submitted to the group. The limit is soft: the
+// rest of a started batch may exceed it, so that the batch's messages need not be read again.
 func (g *groupWindow) hasRoom() bool {
 	return g.inFlight.Count < gateway.MaxInFlightCount && g.inFlight.Bytes < gateway.MaxInFlightBytes
 }
@@ -83,7 +83,7 @@ func (w *Worker) admit() *backlog {
 	return nil
 }
 
-// submitted adds a submission to a group's window, and completed removes it.
+// The method "submitted" adds a submission to a group's window. The method "completed" removes it.
 func (w *Worker) submitted(to entry.GroupID, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,8 +103,8 @@ func (w *Worker) completed(to entry.GroupID, size int) {
 // refresh fails after --publish-timeout, which may be short.
 const refreshRetry = 200 * time.Millisecond
 
-// refreshTopology refreshes the topology whenever backlogs are blocked on it. One refresh serves
-// them all. It runs until ctx ends.
+// refreshTopology refreshes the topology whenever backlogs are waiting for a refresh. One refresh
+// serves all of them. The method runs until ctx ends.
 func (w *Worker) refreshTopology(ctx context.Context) {
 	for {
 		w.mu.Lock()
@@ -137,7 +137,8 @@ func (w *Worker) refreshTopology(ctx context.Context) {
 	}
 }
 
-// isFresh reports whether the local topology has all changes committed before j was taken.
+// isFresh reports whether the local topology has all changes that were committed before Take
+// received j.
 func (w *Worker) isFresh(j *Job) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

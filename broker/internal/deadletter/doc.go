@@ -8,11 +8,12 @@
 //
 // # The life of a job
 //
-//  1. The group's leader logs that the messages are dead, which assigns each a number. They stay
-//     in their queue. Worker.Take appends the job to the other jobs of that queue.
+//  1. The group's leader writes to the log that the messages are dead, which gives each message a
+//     number. The messages stay in their queue. Worker.Take appends the job to that queue's backlog
+//     of jobs.
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
-//  3. It submits the dead letters to the groups of their queues (publish.go).
+//  3. The worker submits the dead letters to the groups of their target queues (publish.go).
 //  4. The messages are settled, which removes them from their queue. If the dead letters
 //     stay in the same group, one entry does both. Otherwise a separate entry settles
 //     the messages once all dead letters are committed.
@@ -22,8 +23,8 @@
 // leader finds them and dead-letters them again. The target queues recognize the
 // repeated dead letters by their numbers: see "Dead letters" in package queue.
 //
-// Below format level 2, dead messages have no numbers. Then a dead letter may be enqueued twice,
-// and the next leader may deliver its message again.
+// Below format level 2, dead messages have no numbers. At those levels a dead letter may be enqueued
+// twice, and the next leader may deliver the original message again.
 //
 // As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.
 //
@@ -35,7 +36,8 @@
 //	blocker            the backlog continues when
 //	a groupWindow      earlier dead letters to that group are committed. A group without
 //	                   a leader fills its window.
-//	relocating target  a target queue is in its next group, or the attempt has ended.
-//	stale topology     this broker has all changes of the topology up to the job. Without
-//	                   them it may not know the target queue yet.
+//	relocating target  the target queue has arrived in its new group, or the attempt to relocate
+//	                   it has ended.
+//	stale topology     this broker has all topology changes that were committed before the job
+//	                   began. Without them, the broker may not know the target queue yet.
 package deadletter

@@ -23,7 +23,8 @@ func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
 	}
 }
 
-// Link is a gateway.Remote that always has room, and passes each message to the function.
+// Link is a function that acts as a gateway.Remote. It always has room, and is called with each
+// message.
 type Link func(*gateway.Message) bool
 
 func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }

@@ -127,8 +127,9 @@ func deadTo(name string) amqp.Table {
 	return amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": name}
 }
 
-// reject publishes a message to a queue of group 1 and rejects it. It returns once the leader has
-// the rejection. done is closed when the gateway learns that the message is dead-lettered.
+// reject publishes a message to a queue of group 1 and rejects the message. It returns once the
+// leader has the rejection. The channel "done" is closed when the gateway learns that the message
+// is dead-lettered.
 func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 	u.t.Helper()
 	const channel = queue.ChannelID(1)

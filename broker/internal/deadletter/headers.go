@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Reason says in x-death why a message was dead-lettered.
+// Reason says why a message was dead-lettered. It appears in the header x-death.
 type Reason string
 
 // The reasons. All but Rejected are subject to cycle detection: see isCycle.
@@ -29,7 +29,7 @@ func ReasonOf(why queue.Cause) Reason {
 // death is one entry of x-death.
 type death struct {
 	queue    string // the queue in which the message died
-	exchange string // the exchange to which it was published; key is the routing key
+	exchange string // the exchange to which the message was published; "key" is its routing key
 	key      string
 	reason   Reason
 	at       time.Time
@@ -38,8 +38,8 @@ type death struct {
 // applyTo turns a message's properties into its dead letter's properties. rekeyed is true if the
 // queue sets a new routing key; CC and BCC are then removed along with the old key.
 //
-// As in RabbitMQ, the expiration moves into x-death, so that the dead letter doesn't
-// expire too.
+// As in RabbitMQ, the expiration moves into x-death, so that the dead letter does not expire in its
+// new queue.
 func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 	if p.Headers == nil {
 		p.Headers = amqp.Table{}
@@ -53,13 +53,13 @@ func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 	}
 }
 
-// record enters the death into the headers. x-death has one table for each queue and
-// reason, the latest death first, with the number of deaths. The other fields of a table
-// describe the first death.
+// record enters the death into the headers. x-death has one table for each pair of queue and
+// reason, and the table of the latest death comes first. Each table counts the deaths of its pair.
+// Its other fields describe the first of those deaths.
 //
 // The rules follow the observed behaviour of RabbitMQ 3.10 (see the test), with three exceptions
 // from later versions:
-//   - Older deaths keep their order, which 3.10 reverses each time.
+//   - Older deaths keep their order. RabbitMQ 3.10 reverses that order at each death.
 //   - There are x-last-death-… headers.
 //   - Incomplete tables are dropped, as in 3.13.
 func (d *death) record(headers amqp.Table, expiration string, expires bool) {
@@ -122,7 +122,8 @@ func (d *death) table(headers amqp.Table) amqp.Table {
 
 // isCycle reports whether sending a dead letter to a queue would make it circulate for ever. This
 // happens if the message died there before and has been neither rejected nor republished since.
-// headers must include the latest death. See "Dead-Lettered Message Loops" in RabbitMQ's documentation.
+// The headers must include the latest death. See "Dead-Lettered Message Loops" in RabbitMQ's
+// documentation.
 func isCycle(queue string, headers amqp.Table) bool {
 	events, _ := headers["x-death"].([]any)
 	for _, event := range events {
@@ -140,15 +141,15 @@ func isCycle(queue string, headers amqp.Table) bool {
 	return false
 }
 
-// moreKeys returns the routing keys in the CC or BCC header. Invalid values were already refused at
-// publish.
+// moreKeys returns the routing keys in the CC or BCC header. It ignores errors, because invalid
+// values were already refused when the message was published.
 func moreKeys(headers amqp.Table, name string) []string {
 	keys, _ := queueargs.MoreKeys(headers, name)
 	return keys
 }
 
-// routingKeys returns all keys by which a message is routed. Only a message that release 0.1.0
-// stored has BCC among its headers.
+// routingKeys returns all keys by which a message is routed. A message has BCC among its headers
+// only if release 0.1.0 stored the message.
 func routingKeys(key string, headers amqp.Table, bcc entry.Keys) []string {
 	return slices.Concat([]string{key}, moreKeys(headers, queueargs.CC), moreKeys(headers, queueargs.BCC), bcc.Strings())
 }

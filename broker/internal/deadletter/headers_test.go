@@ -141,8 +141,9 @@ func wired(t *testing.T, p amqp.Properties) (parsed amqp.Properties) {
 	return parsed
 }
 
-// RabbitMQ 3.13.7 keeps the tables that have all six fields (mc_amqpl:recover_deaths).
-func TestBehaviour23OnlyCompleteDeathsOfAClientAreKept(t *testing.T) {
+// A client may publish its own x-death header. RabbitMQ 3.13.7 keeps only those of its tables that
+// have all six fields (mc_amqpl:recover_deaths).
+func TestBehaviour23IncompleteXDeathTablesAreDropped(t *testing.T) {
 	copied := func(queue string, count any, without ...string) amqp.Table {
 		d := rejectedIn(queue, "x", "k")
 		table := d.table(nil)

@@ -16,27 +16,27 @@ type Job struct {
 	Reason Reason
 	// Ranges are the messages' ids, in the order in which they died.
 	Ranges []entry.Range
-	// Done is called once, on any goroutine: when the messages are dead-lettered, when that has
-	// failed, or when the worker stops. The jobs of a queue finish in the order of Take, but their
-	// Done calls may overlap.
+	// Done is called once, on any goroutine: when the messages are dead-lettered, when dead-lettering
+	// has failed, or when the worker stops. The jobs of a queue finish in the order in which
+	// Worker.Take received them, but their Done calls may overlap.
 	Done func()
 
 	cancelled atomic.Bool
 
-	// record is the queue's record in the topology, and rest lists the messages not yet submitted.
-	// The worker's goroutine owns both.
+	// The field "record" is the queue's record in the topology, and "rest" lists the messages that are
+	// not yet submitted. The worker's goroutine owns both fields.
 	record *topology.Queue
 	rest   []entry.Range
 
 	// Guarded by Worker.mu.
 	number  uint64 // ascending in the order of Take
 	backlog *backlog
-	merged  bool // backlog.merge has seen it
+	merged  bool // backlog.merge has processed this job
 	open    int  // submissions in flight, plus 1 until the worker has handled the job
 }
 
-// Cancel makes the worker skip the messages that it has not submitted yet. It is called when
-// another broker takes over the group and its dead-lettering. Any goroutine may call it.
+// Cancel makes the worker skip the messages that it has not submitted yet. Cancel is called when
+// another broker takes over the group and its dead-lettering. Any goroutine may call Cancel.
 func (j *Job) Cancel() { j.cancelled.Store(true) }
 
 // Cancelled reports whether Cancel was called.
@@ -54,9 +54,9 @@ type Message struct {
 // Source is the queue group in which messages died. It is safe for concurrent use.
 type Source interface {
 	ID() entry.GroupID
-	// HasQueue reports whether the group has a queue now.
+	// HasQueue reports whether the given queue is currently in the group.
 	HasQueue(context.Context, entry.QueueID) bool
-	// Messages returns the messages in the ranges that still exist.
+	// Messages returns the messages whose ids are in the ranges. It omits messages that no longer exist.
 	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 }
 

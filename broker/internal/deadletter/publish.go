@@ -33,7 +33,7 @@ type groupOps struct {
 	queues  []entry.QueueID // the current message's target queues in this group
 }
 
-// to returns the ops for a group, or nil if this broker has no gateway to it.
+// The method "to" returns the ops for a group, or nil if this broker has no gateway to the group.
 func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	if g == nil {
 		return nil
@@ -47,8 +47,9 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	return &d.groups[len(d.groups)-1]
 }
 
-// add adds the dead letters of one message. It returns a blocker instead if a group's window is
-// full, a target queue is about to be relocated, or the local topology may lack the target queues.
+// add adds the dead letters of one message to d. It adds nothing and returns a blocker if a group's
+// window is full, a target queue is about to be relocated, or the local topology may lack the target
+// queues.
 func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
@@ -79,13 +80,14 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if j.Reason != Rejected {
 		queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) })
 	}
-	// Like a publish, a routable message follows the local topology. A broker that is cut off from
-	// the topology's leader may miss a newer binding. But refreshing for every message would stop all
-	// dead-lettering while the topology has no leader.
+	// Like a publish, a dead letter that has a route is routed by the local topology. A broker that is
+	// cut off from the topology's leader may therefore miss a newer binding. This is accepted, because
+	// refreshing for every message would stop all dead-lettering while the topology has no leader.
 	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}
-	// The queue's next group takes over the record of its dead letters, and would miss this one.
+	// When a target queue is relocated, its new group takes over the record of the dead letters that
+	// the queue has received. That record would lack this dead letter.
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
 		return &w.mu.relocatingTarget, nil
 	}
@@ -105,7 +107,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	return nil, nil
 }
 
-// address notes for each group which of its queues the next message goes to.
+// address records, for each group, which of its queues will receive the next message.
 func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
 	for _, q := range queues {
 		to := d.to(w.config.Gateway(q.Group))
@@ -138,7 +140,8 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 }
 
 // fullWindow returns the first full window that a message needs, or nil if all have room. A message
-// needs the windows of its target queues' groups, and of its own group for the settle.
+// needs the windows of its target queues' groups. It also needs the window of its source group,
+// where it will be settled.
 func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,7 +156,7 @@ func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 	return nil
 }
 
-// route returns a dead letter's distinct target queues; none if its exchange is missing. It checks
+// route returns a dead letter's distinct target queues, or none if its exchange is missing. It checks
 // no permissions, because they were checked when the source queue was declared.
 func (w *Worker) route(vhost, exchange string, keys []string, headers amqp.Table) (queues []*topology.Queue) {
 	w.config.View(func(s *topology.State) {

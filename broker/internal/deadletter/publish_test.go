@@ -75,7 +75,7 @@ func TestAwaitRoutedWaitsOnlyForEarlierDeadLetters(t *testing.T) {
 		w.setHandling(true) // Later dead letters are routed with the new topology.
 		synctest.Wait()
 		if !waited {
-			t.Error("AwaitRouted also waits for dead letters routed after the call")
+			t.Error("AwaitRouted is still waiting, want it to ignore dead letters that are routed after the call")
 		}
 		w.setHandling(false)
 	})

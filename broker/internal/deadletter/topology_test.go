@@ -25,8 +25,9 @@ func TestNothingIsDeadLetteredBeforeTheTopologyIsReady(t *testing.T) {
 	u.expect(1, dead, 1, 0)
 }
 
-// Regression: a group's leader lost contact with the topology's leader. It dropped dead letters for
-// queues declared after that, and messages rejected from such queues were stuck.
+// Regression: a group's leader lost contact with the topology's leader. The group's leader then
+// dropped dead letters whose target queue was declared after the loss of contact. If the source
+// queue was declared after it, the rejected messages were stuck.
 func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 	for name, knows := range map[string]bool{"no route": true, "no queue": false} {
 		t.Run(name, func(t *testing.T) {
@@ -133,8 +134,8 @@ func TestRoutableDeadLettersDoNotWaitForRefresh(t *testing.T) {
 	u.expect(1, lost, 0, 0)
 }
 
-// Regression: one group without a leader blocked all of a broker's dead letters, whatever their
-// target.
+// Regression: one group without a leader blocked all of a broker's dead letters, even those for other
+// groups.
 func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 	leaderless := gateway.NewClient(gateway.Config{Group: 2, Session: 7, Voters: 3})
 	u := newWorkerTest(t, 3, func(u *workerTest, c *deadletter.Config) {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// lookupSize is how many messages are looked up at a time. The worker keeps only id ranges for
-	// the rest.
+	// lookupSize is how many messages are looked up at a time. For the other messages of a job, the
+	// worker keeps only id ranges.
 	lookupSize = 16 << 10
 	// submitBytes is about how many bytes of dead letters are submitted together.
 	submitBytes = 256 << 10
@@ -45,7 +45,7 @@ type Worker struct {
 		relocatingTarget blocker
 	}
 	changed sync.Cond   // signals any change in mu
-	awaited atomic.Bool // AwaitRouted is waiting for handles to change
+	awaited atomic.Bool // AwaitRouted is waiting for the counter mu.handles to change
 }
 
 // Config holds the worker's dependencies.
@@ -82,8 +82,8 @@ func New(c Config) *Worker {
 }
 
 // TopologyReady signals that the local topology has caught up since this broker started. The worker
-// is idle until then, because a restarted broker may lead at once and would drop dead letters for
-// queues that it doesn't know yet. Call it once.
+// is idle until then. A restarted broker may become a leader at once, and without this wait it would
+// drop dead letters for queues that it doesn't know yet. Call TopologyReady only once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
 
 // IsTopologyReady reports whether TopologyReady was called. Any goroutine may call it.
@@ -209,7 +209,8 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 
 // findQueue sets j.record, which stays nil if the queue was deleted.
 func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
-	// Check before the lookup, which would miss a refresh that ends in between.
+	// Check freshness before the lookup. In the opposite order, a refresh that ends between the two
+	// steps would make a stale lookup appear fresh.
 	fresh := w.isFresh(j)
 	w.config.View(func(s *topology.State) { j.record = s.QueueByID(j.Queue) })
 	if j.record != nil || fresh {

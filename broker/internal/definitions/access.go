@@ -57,12 +57,13 @@ func (p *plan) planUsers(d *File) error {
 	if !manages {
 		return fmt.Errorf("%w: users: this would leave no administrator: one needs a password and the tag administrator", httpapi.ErrInvalid)
 	}
-	// Put managers first. Otherwise a user might still be the only manager and could not be demoted.
+	// Put the users who can manage the broker first. Otherwise a user that the file demotes might
+	// still be the only manager at that point, and the demotion would be refused.
 	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)
 	return nil
 }
 
-// ofUser returns a problem if the user or vhost named by at is unknown, and otherwise "".
+// ofUser returns a problem if the user or the vhost in the position is unknown, and otherwise "".
 func (p *plan) ofUser(at Position) string {
 	if p.users[at.Name] == nil {
 		return "no_such_user"

@@ -47,13 +47,13 @@ type Limits struct {
 
 // Position identifies an object in a definitions file by index and name.
 type Position struct {
-	Section string // "queues"
+	Section string // for example "queues"
 	Index   int
 	Name    string
-	Vhost   string // "" if it has none
+	Vhost   string // "" if the object has no vhost
 }
 
-// String returns "queues[3] 'seed' in 's09'".
+// String formats the position like this: "queues[3] 'seed' in 's09'".
 func (p Position) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s[%d]", p.Section, p.Index)
@@ -66,8 +66,8 @@ func (p Position) String() string {
 	return b.String()
 }
 
-// Transient returns the queues and exchanges of the selected vhosts that don't survive a restart,
-// with their bindings.
+// Transient returns those queues and exchanges that don't survive a restart, with their bindings. It
+// considers only the selected vhosts.
 func (d *File) Transient(vhosts func(name string) bool) *File {
 	type object struct {
 		vhost, name string

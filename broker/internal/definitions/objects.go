@@ -24,8 +24,8 @@ func reason(refusal *amqp.Error) string {
 	return cmp.Or(text, refusal.Text)
 }
 
-// checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
-// earlier check and takes precedence.
+// checkNew returns why a queue or exchange can't be created, or "". The argument "refusal" is the
+// result of an earlier check and takes precedence.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
 		return reason(refusal)

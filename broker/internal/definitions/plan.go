@@ -64,7 +64,8 @@ func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error)
 	return p, nil
 }
 
-// each calls fn for each object of a section, until fn returns a problem instead of "".
+// The function "each" calls fn for every object of a section. It stops with an error as soon as fn
+// returns a problem, which is any text other than "".
 func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
 		if problem := fn(one.Is, one.At); problem != "" {
@@ -74,7 +75,7 @@ func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	return nil
 }
 
-// inVhost returns a problem if the vhost named by at is unknown, and otherwise "".
+// inVhost returns a problem if the vhost in the position is unknown, and otherwise "".
 func (p *plan) inVhost(at Position) string {
 	if _, there := p.vhosts[at.Vhost]; !there {
 		return "no_such_vhost: " + at.Vhost
@@ -82,7 +83,8 @@ func (p *plan) inVhost(at Position) string {
 	return ""
 }
 
-// keep counts an object as kept if same is true, and otherwise as made. It returns same.
+// keep counts an object as kept if the argument "same" is true, and otherwise as made (created or
+// changed). It returns the argument.
 func (p *plan) keep(same bool) bool {
 	if same {
 		p.kept++
@@ -198,8 +200,9 @@ func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.b
 
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 
-// checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too: in
-// the exported vhost, the queues may have existed before the limit was set.
+// checkRoom refuses an import that would exceed a vhost's queue limit. It makes an exception if the
+// definitions themselves set that limit, because the queues of the exported vhost may have existed
+// before the limit was set.
 func (p *plan) checkRoom(*File) error {
 	for vhost, would := range base.InKeyOrder(p.now.QueueCountsWith(p.queues)) {
 		of := topology.LimitOf{Name: vhost}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// formatTimeout is how long a start waits for all brokers to support the format that the
+	// formatTimeout is how long a starting broker waits for all brokers to support the format that the
 	// definitions need. formatInterval is the polling interval.
 	formatTimeout  = 3 * time.Second
 	formatInterval = 10 * time.Millisecond
@@ -28,7 +28,7 @@ var ErrFile = errors.New("definitions")
 type StartupConfig struct {
 	Path string
 	File *File
-	// Hash and NewUser are Options.Hash and Options.New.
+	// Hash is passed on as Options.Hash, and NewUser as Options.New.
 	Hash, NewUser string
 }
 
@@ -53,7 +53,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 	return s.apply(ctx, f)
 }
 
-// apply applies a file. If its hash matches the file applied last, only the transient
+// apply applies a file. If the file has the same hash as the last applied file, only the transient
 // objects are applied, since a restart removes them.
 func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}

@@ -41,7 +41,7 @@ type Options struct {
 	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
 	// the topology. In such an import, existing users keep their passwords.
 	Hash string
-	// New names a user that was just created, whose password the import may still replace.
+	// New names a user that was just created. The import may still replace that user's password.
 	New string
 }
 
@@ -72,8 +72,8 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings)}, nil
 }
 
-// checkResults returns an error if a concurrent change made an op fail. Objects in a concurrently
-// deleted vhost are not an error: they vanish as if the vhost had been deleted after the import.
+// checkResults returns an error if a concurrent change made an op fail. It is not an error if a vhost
+// was deleted concurrently: its objects vanish as if the vhost had been deleted after the import.
 func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o Options) error {
 	for _, r := range results {
 		switch r.Code {

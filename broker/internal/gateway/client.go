@@ -23,23 +23,25 @@ type Config struct {
 	Group entry.GroupID
 	// Session identifies this run of the broker's process.
 	Session entry.SessionID
-	// Voters is the number of copies of the group. It determines which quorums are weak.
+	// Voters is the number of copies of the group. It determines which quorums are weak, that is,
+	// smaller than a majority.
 	Voters int
 	// Self is this broker's name. While this broker leads, the Client uses the group's Server in Local.
 	// It reaches any other leader through Remote.
 	Self   string
 	Local  *base.Table[entry.GroupID, *Server]
 	Remote Remote
-	// Timeout is how long a publish waits while the leader sends no result; 0 for no limit.
+	// Timeout is how long a publish may wait without any result from the leader; 0 means no limit.
 	Timeout time.Duration
 	// Now is time.Now by default.
 	Now func() time.Time
 	// Pause notices when this broker was paused; nil for a single broker.
 	Pause *pause.Detector
-	// RequestTick requests an early Tick after the previous Tick reported that the Client was idle. It
-	// must not block. It may be nil if Tick is called often anyway.
+	// RequestTick requests an early Tick. This is needed because Ticks become rare once a Tick has
+	// reported that the Client is idle. RequestTick must not block. It may be nil if Tick is called
+	// often anyway.
 	RequestTick func()
-	// OnOwnership is called after a pause, once OwnershipOf has the leader's answer.
+	// OnOwnership is called after a pause, once the leader's answer is available from OwnershipOf.
 	OnOwnership func()
 }
 
@@ -64,7 +66,7 @@ type Client struct {
 		leader     string
 		term       uint64
 		state      clientState
-		gone       bool                // set by GiveUp; Invariant: only while disconnected
+		gone       bool                // set by GiveUp; can be true only while disconnected
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
 		waiting    []*Message          // queued until the link has room for a submission
 		greetings  uint64              // sequence number of the last MsgHello
@@ -126,8 +128,8 @@ type channel struct {
 	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// by names, per queue, the consumer that received all of the unacked messages. It is 0 if there
-	// were several consumers or a basic.get.
+	// The map "by" holds, for each queue, the consumer that received all of the unacked messages. The
+	// value is 0 if there were several consumers or a basic.get.
 	by map[entry.QueueID]queue.ConsumerID
 }
 
@@ -203,7 +205,7 @@ func (c *Client) IsNewTerm(term uint64) bool {
 // AwaitLeader waits until a leader has accepted the Client.
 func (c *Client) AwaitLeader(ctx context.Context) error { return c.awaitLeader(ctx, "") }
 
-// awaitLeader waits until broker has accepted the Client. "" matches any broker.
+// awaitLeader waits until the named broker has accepted the Client. "" matches any broker.
 func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()

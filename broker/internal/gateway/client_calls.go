@@ -23,7 +23,7 @@ type call struct {
 }
 
 // Call sends a call to the leader, and resends it to the next leader if there is no answer. The
-// callback answer is called once, with nil if the broker stops.
+// callback "answer" is called once. Its argument is nil if the broker stops.
 func (c *Client) Call(m *Message, answer func(*Message)) { c.call(m, answer) }
 
 // call is like Call, but returns the call's number, or 0 if the broker stops.
@@ -52,8 +52,8 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 }
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
-// unreachable. They needn't be sent, because the Client resumes without those consumers and
-// channels. The same leader then drops them, and a new leader never learns of them.
+// unreachable. They need not be sent, because the Client resumes its session without those consumers
+// and channels. If the leader is still the same, it then drops them. A new leader never learns of them.
 // REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
@@ -141,7 +141,7 @@ func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueC
 		if err == nil {
 			err = m.Counts(counts[start:end])
 		}
-		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // The queues of a group that was given up are empty.
+		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After GiveUp, the group's queues count as empty.
 			return nil, err
 		}
 	}
@@ -174,21 +174,21 @@ func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 
 // Purge removes the ready messages of a queue and returns their number.
 //
-// Errors: queue.ErrNoQueue if the group was given up; RemoteError; ctx.Err().
+// Errors: queue.ErrNoQueue after GiveUp; RemoteError; ctx.Err().
 func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewPurge(q))
 	return m.removed(), err
 }
 
 // Delete removes a queue from its group and returns how many of its messages were ready. If
-// the group does not have it, there is no error.
+// the group does not have the queue, there is no error.
 //
 // Errors: ErrInUse with ifUnused; ErrNotEmpty with ifEmpty; RemoteError; ctx.Err().
 func (c *Client) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty bool) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, false))
 	if errors.Is(err, ErrDeadLettering) {
-		// Dead-lettering may take long. Wait in a separate call, so that the queue is not deleted after
-		// ctx has ended.
+		// Dead-lettering may take a long time. Wait for it in a separate call: a delete call that waited
+		// at the leader could delete the queue after ctx has ended.
 		if err = c.AwaitDeadLetters(ctx, q); err == nil {
 			m, err = c.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, true))
 		}

@@ -16,7 +16,8 @@ func (c *Client) channel(id queue.ChannelID) *channel {
 	return ch
 }
 
-// delivered records a delivery as unacked. got is true if the delivery answers basic.get.
+// The method "delivered" records a delivery as unacked. The argument "got" is true if the delivery
+// answers basic.get.
 // REQUIRES: mu held.
 func (c *Client) delivered(d *queue.Delivery, got bool) {
 	ch := c.channel(d.Channel)
@@ -36,7 +37,8 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 	s.Add(d.Message)
 }
 
-// settled removes settled messages from unacked. It runs before the submission is sent.
+// The method "settled" removes settled messages from their channel's unacked set. It runs before the
+// submission that settles them is sent.
 // REQUIRES: mu held.
 func (c *Client) settled(n Settlement) {
 	if ch := c.mu.channels[n.Channel]; ch != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // Receiver holds the callbacks through which a group reaches a connection. They run on the
-// goroutine that receives from the leader, must not block, and must not keep the slice.
+// goroutine that receives from the leader. They must not block, and Deliver must not keep its slice.
 type Receiver struct {
 	// Deliver receives deliveries, and the epoch of Config.Pause in which they arrived.
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
@@ -27,12 +27,12 @@ type GetReply struct {
 	Epoch     uint32 // Config.Pause's epoch when the reply arrived
 	Remaining uint64
 	Err       error
-	// Written is set for a no-ack get, and settles the message. Call it once get-ok is written to the
-	// socket. Until then the message counts as unacked.
+	// Written is set for a no-ack get. Calling it settles the message. Call it after get-ok is written
+	// to the socket. Until then the message counts as unacked.
 	Written func()
 }
 
-// Attach adds a consumer. done is called before its first delivery.
+// Attach adds a consumer. The callback "done" is called before the consumer's first delivery.
 func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error)) {
 	c.mu.Lock()
 	if err := c.mu.err; err != nil {
@@ -77,8 +77,8 @@ func (c *Client) forget(id queue.ConsumerID) {
 }
 
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
-// written lists their messages, and Credit settles them. Even if a link breaks, the leader learns
-// for each message that it is either unwritten or settled.
+// the argument "written" lists the delivered messages, and Credit settles them. Even if a link
+// breaks, the leader learns about each message either that it is unwritten or that it is settled.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +128,7 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 		return
 	}
 	defer c.mu.Unlock()
-	c.channel(id) // So that the next leader learns that the channel is open.
+	c.channel(id) // Record the channel, so that the next leader learns that it is open.
 	c.callLocked(NewGet(id, q, noAck), func(m *Message) {
 		switch err := m.Err(); {
 		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):

@@ -15,12 +15,12 @@ import (
 // same way until a broker with the same name is reachable again.
 func (c *Client) GiveUp() {
 	c.mu.Lock()
-	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If connected, the broker is back.
+	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If the Client is connected, the lost broker is back.
 	c.mu.Unlock()
 	c.endGone()
 }
 
-// IsGone reports whether the group was given up.
+// IsGone reports whether GiveUp is in effect for the group.
 func (c *Client) IsGone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,7 +52,7 @@ func (c *Client) endGone() {
 	}
 	for _, n := range slices.Sorted(maps.Keys(calls)) {
 		w := calls[n]
-		delete(cancelled, w.message.Consumer.ID) // Its pending attach or detach gets an answer instead.
+		delete(cancelled, w.message.Consumer.ID) // A consumer with a pending attach or detach gets an answer, not a cancel.
 		w.answer(NewReply(queue.ErrNoQueue))
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {

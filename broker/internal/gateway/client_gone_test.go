@@ -78,13 +78,13 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	}
 }
 
-// Regression test: a change whose caller had given up was still applied by the next leader.
+// Regression test: the next leader applied a submission although its caller had stopped waiting.
 func TestWithdrawnSubmissionIsNotSentToTheNextLeader(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	ended, end := context.WithCancel(t.Context())
 	end()
 	if _, err := u.SubmitAndWait(ended, []byte("late")); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("SubmitAndWait returned %v, want context.Canceled", err)
 	}
 	u.hand("kept", replicate.QuorumMajority)
 	u.ledBy("b2", 1)

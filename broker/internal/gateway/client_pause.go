@@ -7,7 +7,8 @@ import "time"
 // Client resumes.
 //
 // Resuming after every pause would be simpler, but a resume discards the results in flight. A
-// starved broker pauses several times a second, and would confirm nothing. REQUIRES: mu held.
+// broker that is starved of CPU pauses several times a second, and would never confirm a publish.
+// REQUIRES: mu held.
 func (c *Client) checkSession(now time.Time) {
 	if !c.mu.checkedAt.IsZero() {
 		if now.Sub(c.mu.checkedAt) >= maxHelloTimeout {
@@ -18,7 +19,8 @@ func (c *Client) checkSession(now time.Time) {
 	c.mu.checkedAt = now
 	epoch, greeting := c.Pause.Epoch(), c.mu.greetings
 	// The content of the answer does not matter. Every release answers this call only in a live
-	// session, and only after a majority has confirmed the leader.
+	// session, and only after a majority has confirmed the leader. So any answer proves that the
+	// session is alive.
 	c.callLocked(NewHasMember(0), func(answer *Message) {
 		if answer != nil && c.confirmSession(greeting, epoch) {
 			c.OnOwnership()
@@ -26,8 +28,9 @@ func (c *Client) checkSession(now time.Time) {
 	})
 }
 
-// confirmSession records that the session of a greeting was alive in an epoch. It returns false if
-// that session has ended since.
+// confirmSession records that a session was alive in the given pause epoch. The argument "greeting"
+// is the number of the MsgHello that began the session. The result is false if that session has
+// ended since.
 func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,21 +11,22 @@ func (c *Client) Receive(from string, m *Message) {
 	}
 	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
 		// The leader sent this message before it got the latest MsgHello, and will take back any
-		// deliveries in it. Example: the answer to a MsgGet is in flight while the Client greets again
-		// and repeats the call, so the leader answers twice. If the first answer ended the call, the
-		// message in the second would reach no client.
+		// deliveries in it. Example: the answer to a MsgGet is in flight while the Client sends a new
+		// MsgHello and repeats the call, so the leader answers twice. If the first answer ended the call,
+		// the delivery in the second answer would reach no client.
 		//
-		// Results remain valid. Dropping them would delay their confirms until the resume ends.
+		// Results of submissions remain valid. Dropping them would delay their confirms until the session
+		// has resumed.
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)
 		return
 	}
 	switch m.Kind {
 	case MsgHello:
-		if c.mu.state != disconnected { // Otherwise the link has broken, and a new greeting follows.
+		if c.mu.state != disconnected { // If the link has broken, ignore the answer: a new MsgHello follows.
 			c.mu.state = greeting
 			if m.greeting() == c.mu.greetings {
-				// The next answer may take as long as this one.
+				// Allow for the next answer to be as slow as this one.
 				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
 			}
 		}
@@ -77,8 +78,8 @@ func (c *Client) takeResults(term uint64, results []Result) {
 	}
 }
 
-// answered removes and returns the call that m answers, or nil if it was withdrawn. REQUIRES: mu
-// held.
+// The method "answered" removes and returns the call that m answers. It returns nil if that call was
+// withdrawn. REQUIRES: mu held.
 func (c *Client) answered(m *Message) *call {
 	w := c.mu.calls.all[m.Call]
 	c.mu.calls.remove(m.Call)
@@ -106,7 +107,7 @@ func (c *Client) deliver(m *Message) {
 		f := c.mu.consumers.all[d.Consumer]
 		if f == nil {
 			parts = append(parts, part{nil, i, i + 1})
-			continue // Its channel is closed by now.
+			continue // The delivery's channel is closed by now.
 		}
 		c.delivered(d, false)
 		if f.NoAck {
@@ -136,7 +137,8 @@ func (c *Client) keepBodies(m *Message) {
 	}
 }
 
-// TakeBody returns a body that came with a delivery, once for each delivery of it.
+// TakeBody returns a body that came with a delivery. A body can be taken once for each delivery that
+// carried it.
 func (c *Client) TakeBody(ref entry.Ref) ([]byte, bool) {
 	if !c.hasBodies.Load() {
 		return nil, false

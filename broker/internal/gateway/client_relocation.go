@@ -7,8 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Adopt returns the ops that make another group take over queues. missing lists the queues that
-// this group doesn't have. number is the queues' number in the other group: see queue.AppendAdopt.
+// Adopt returns the ops that make another group take over queues. The result "missing" lists the
+// queues that this group doesn't have. The argument "number" is the queues' number in the other
+// group: see queue.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
 	ops, missing = m.adoption()
@@ -26,8 +27,8 @@ func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.R
 // Client consumers rank higher.
 const RelocationPriority = queue.RelocationPriority
 
-// DetachClients stops this group's deliveries to the client consumers of a queue that was relocated. It is
-// needed because their connections may be slow to reattach them to the new group.
+// DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
+// needed because the consumers' connections may be slow to reattach them to the new group.
 func (c *Client) DetachClients(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, NewDetachClients(q))
 	return err

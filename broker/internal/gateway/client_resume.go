@@ -52,10 +52,10 @@ func (c *Client) LinkRestored(broker string) {
 	}
 }
 
-// Tick must be called regularly. It resumes if the leader has not answered MsgHello in time, and checks
-// the session after a pause. It fails overdue publishes with ErrPublishTimeout, and completes
-// requests to a group that was given up. It reports whether the Client is idle. An idle Client
-// needs only one Tick per second, until it calls Config.RequestTick.
+// Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
+// time, and checks the session after a pause. It fails overdue publishes with ErrPublishTimeout.
+// After GiveUp, it completes the pending requests. It reports whether the Client is idle. An idle
+// Client needs only one Tick per second, until the Client calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -87,7 +87,7 @@ func (c *Client) Tick() (idle bool) {
 	return idle
 }
 
-// disconnect marks the Client as disconnected, so that Tick resumes. REQUIRES: mu held.
+// disconnect marks the Client as disconnected, so that Tick resumes the session. REQUIRES: mu held.
 func (c *Client) disconnect() {
 	c.mu.state = disconnected
 	c.RequestTick()
@@ -144,7 +144,7 @@ func (c *Client) resume() {
 			continue
 		}
 		c.mu.callOrder = append(c.mu.callOrder, n)
-		if w.message.Kind != MsgAttach { // sendConsumers has sent these.
+		if w.message.Kind != MsgAttach { // sendConsumers has already sent the MsgAttach calls.
 			m := w.message
 			c.toLeader(&m)
 		}

@@ -24,7 +24,8 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 	u.Tick()
 }
 
-// answerCheck answers the last call, and checks whether that releases the held deliveries.
+// answerCheck answers the last call, which is the session check after a pause. It then checks the
+// ownership of a delivery from before the pause.
 func (u *clientUnderTest) answerCheck(want Ownership) {
 	u.t.Helper()
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall})
@@ -76,7 +77,7 @@ func TestASlowLeaderGetsTwiceAsLongForTheNextGreeting(t *testing.T) {
 	u.expect([]uint64{1})
 }
 
-func TestARefusalThatOverlapsAPauseDropsTheHeldDelivery(t *testing.T) {
+func TestDeliveryReassignedDuringAPauseIsDropped(t *testing.T) {
 	u := newPausableClient(t)
 	u.tickAfter(2 * pause.Threshold)
 	for range 2 { // The leader answers the greeting from before the pause, and then the next one.

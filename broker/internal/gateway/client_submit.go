@@ -17,7 +17,8 @@ type Submission struct {
 	// buffer back into the pool.
 	Ops []byte
 	// Settlements lists the messages that Ops settle or requeue. Both fields are sent in one Message.
-	// Otherwise a crash of this broker between the two could leave a message unacked with no channel.
+	// If they were sent separately, a crash of this broker in between could leave a message unacked
+	// with no channel.
 	Settlements []Settlement
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
@@ -25,19 +26,19 @@ type Submission struct {
 	// a goroutine of the broker and must not block.
 	Done func(raftgroup.Outcome)
 	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
-	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
-	// must be nacked at the timeout, even with NoTimeout.
+	// holds acks, or if no client learns its outcome. WantsConfirm is set if the submission holds
+	// publishes that must be nacked at the timeout, even with NoTimeout.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
 	MayLinger, MayWait bool
 
 	// weak is set if Quorum needs fewer copies than a commit.
 	weak bool
-	// finished is set if Done was already called, because the weak quorum was reached or because of a
-	// timeout. The submission is kept until it is applied, so that a new leader gets it too.
+	// The field "finished" is set if Done was already called, because the weak quorum was reached or the
+	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
 	finished bool
 	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
-	// this broker, it may still be reading the ops.
+	// this broker, that leader may still be reading the ops, so their buffer is not reused.
 	resubmitted bool
 	seq         uint64
 	since       time.Time
@@ -124,9 +125,9 @@ func (c *Client) Writable(broker string) {
 	}
 }
 
-// completed handles the result of a submission from the leader of a term.
+// The method "completed" handles the result of a submission, sent by the leader of the given term.
 func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
-	if o.Index == 0 && o.Err == nil { // It is neither applied nor refused yet.
+	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused yet.
 		c.weaklyConfirmed(term, seq)
 		return
 	}
@@ -187,7 +188,7 @@ func (c *Client) unsend(drop func(*Message) bool) {
 }
 
 // end completes the submission unless it is already finished, and releases its ops. REQUIRES: s is
-// no longer in unconfirmed.
+// no longer in Client.mu.unconfirmed.
 func (s *Submission) end(o raftgroup.Outcome) {
 	if !s.finished {
 		s.complete(o)
@@ -198,7 +199,7 @@ func (s *Submission) end(o raftgroup.Outcome) {
 	s.Ops = nil
 }
 
-// trimUnconfirmed drops completed submissions from the front of unconfirmed. REQUIRES: mu held.
+// trimUnconfirmed drops completed submissions from the front of mu.unconfirmed. REQUIRES: mu held.
 func (c *Client) trimUnconfirmed() {
 	n := 0
 	for n < len(c.mu.unconfirmed) && c.mu.unconfirmed[n] == nil {

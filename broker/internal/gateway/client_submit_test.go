@@ -59,7 +59,7 @@ func (u *clientUnderTest) done(from string, term uint64, ends ...Result) {
 func (u *clientUnderTest) expect(sent []uint64, told ...string) {
 	u.t.Helper()
 	if !slices.Equal(u.sent, sent) || !slices.Equal(u.told, told) {
-		u.t.Errorf("sent %v and completed %q, want %v and %q", u.sent, u.told, sent, told)
+		u.t.Errorf("the Client sent the submissions %v and completed %q, want %v and %q", u.sent, u.told, sent, told)
 	}
 	u.sent, u.told = nil, nil
 }
@@ -125,8 +125,8 @@ func TestOnlyQuorumsBelowTheMajorityAreWeak(t *testing.T) {
 	}
 }
 
-// The Client greets a slow leader again, so the leader answers a call twice. The leader takes back
-// the delivery that was in its first answer.
+// The Client sends a second MsgHello to a slow leader and repeats its call, so the leader answers
+// the call twice. The leader takes back the delivery that was in its first answer.
 func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.SetLeader("b2", 1)
@@ -174,7 +174,7 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 	u.expect(nil)
 }
 
-// link is a Remote that always has room, and passes each message to the function.
+// link is a function that acts as a Remote. It always has room, and is called with each message.
 type link func(*Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *Message) bool { return l(m) }
