@@ -1,4 +1,5 @@
-// Command cli is the same program as the one at the module's root. It keeps the old path working.
+// Command cli is the same program as the one at the module's root. It exists so that the program's
+// old package path still works.
 package main
 
 import (

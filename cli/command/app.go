@@ -36,7 +36,7 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if f.Code == exit.Usage {
 		said = ui.AsTyped(said)
 	}
-	stderr = ui.Escaping(stderr) // Errors and hints quote brokers' answers.
+	stderr = ui.Escaping(stderr) // Errors and hints may quote a broker's response, so escape them.
 	_, _ = fmt.Fprintf(stderr, "mirrormq: %s\n", said)
 	if f.Hint != "" {
 		_, _ = fmt.Fprintf(stderr, "hint: %s\n", ui.AsTyped(f.Hint))
@@ -84,7 +84,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			manage.BackupCommand(), manage.RestoreCommand(), manage.DefinitionsCommand(), serve.TranslateCommand(),
 			serve.LogCommand(), benchCommand(),
 			completionCommand(), versionCommand(),
-			hidden(messages.DeclareCommand()), hidden(messages.DeleteCommand()), // Older names.
+			hidden(messages.DeclareCommand()), hidden(messages.DeleteCommand()), // These are older names of commands.
 		},
 		Reader:    stdin,
 		Writer:    stdout,
@@ -92,8 +92,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	}
 }
 
-// queueCommand groups all operations on queues, as the other noun commands do for their objects.
-// `declare queue` and `delete queue` are older names.
+// queueCommand groups all operations on queues, as the commands "exchange" and "user" do for their
+// objects. `declare queue` and `delete queue` are older names for two of these operations.
 func queueCommand() *cli.Command {
 	list := manage.QueuesCommand()
 	list.Name = "list"
@@ -108,7 +108,7 @@ func exchangeCommand() *cli.Command {
 	}}
 }
 
-// named renames a subcommand of group and returns it.
+// named finds a subcommand of the command "group", renames the subcommand and returns it.
 func named(group *cli.Command, subcommand, name string) *cli.Command {
 	for _, c := range group.Subcommands {
 		if c.Name == subcommand {

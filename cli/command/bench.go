@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
-// benchCommand is the load generator, which starts this program as a broker.
+// benchCommand returns the command of the load generator. The generator starts its brokers by
+// running this executable.
 func benchCommand() *cli.Command {
 	self, err := os.Executable()
 	if err != nil {
@@ -29,7 +30,7 @@ func withClock(c *cli.Command) *cli.Command {
 	}
 	if do := c.Action; do != nil {
 		c.Action = func(c *cli.Context) error {
-			if c.Args().Present() { // For example, extra ids from $(pidof mirrormq).
+			if c.Args().Present() { // For example, $(pidof mirrormq) may expand to several process ids.
 				ui.Say(c, "ignored, because this command takes only flags: %s", strings.Join(c.Args().Slice(), " "))
 			}
 			p := ui.StartProgress(c.App.ErrWriter, true, func(took time.Duration, _ int) string {

@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// The scripts call the hidden command `completion words`. It prints the completions of the last
-// word, one per line, or exits with code 1 if the shell should complete file names. The scripts of
-// 0.1.0 use --generate-bash-completion, which urfave/cli still supports.
+// The completion scripts below call the hidden command `completion words`. That command prints the
+// completions of the last word, one per line, or exits with code 1 if the shell should complete file
+// names. The scripts of release 0.1.0 use --generate-bash-completion, which urfave/cli still supports.
 const bashCompletion = `# bash completion for mirrormq; load it with: source <(mirrormq completion bash)
 _mirrormq() {
   local program="${COMP_WORDS[0]/#\~/$HOME}" answer line
@@ -96,7 +96,7 @@ func wordsCommand() *cli.Command {
 				if words, last = splitLine(c.String("line")); last.redirected {
 					return errFiles
 				}
-				words = words[min(1, len(words)):] // Without the program.
+				words = words[min(1, len(words)):] // Drop the program's name.
 			}
 			if len(words) == 0 {
 				return nil

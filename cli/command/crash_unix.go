@@ -9,11 +9,11 @@ import (
 )
 
 // abortOnCrash makes the process end with SIGABRT after a panic, a fatal runtime error or a
-// watchdog's signal. By default Go exits with code 2, which means wrong usage here, so a supervisor
-// would not start the broker again.
+// watchdog's signal. By default Go exits with code 2. In this program, code 2 means wrong usage, so
+// a supervisor would not start the broker again.
 //
-// The process dumps core only with GOTRACEBACK=crash. A core holds messages and secrets, may fill
-// the data directory's disk, and keeps the sockets open while it is written.
+// The process dumps core only with GOTRACEBACK=crash. A core dump holds messages and secrets, and
+// may fill the data directory's disk. Also, the sockets stay open while the dump is written.
 func abortOnCrash() {
 	if os.Getenv("GOTRACEBACK") == "crash" {
 		return
@@ -21,7 +21,7 @@ func abortOnCrash() {
 	debug.SetTraceback("crash")
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_CORE, &limit) == nil {
-		limit.Cur = min(limit.Max, 1)                      // With 0, Linux still pipes the core to a collector.
-		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &limit) // Any value up to Max is allowed.
+		limit.Cur = min(limit.Max, 1)                      // Use 1, because with a limit of 0 Linux still pipes the dump to a collector.
+		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &limit) // This cannot fail: any value up to Max is allowed.
 	}
 }

@@ -11,12 +11,12 @@
 // They share these packages:
 //
 //	api      the client of the HTTP API
-//	cmdline  parsing, and errors for a wrong command line
-//	files    files and passwords that the user names
+//	cmdline  parsing of the command line, and usage errors
+//	files    reading of the files and passwords that the user specifies
 //	exit     exit codes, and errors that say what to do next
 //	ui       text, tables and progress
 //
-// The clients work with RabbitMQ too, as far as it has the same API.
+// The client commands also work with RabbitMQ, where it has the same API.
 //
 // All text for the user goes to standard error. Standard output carries only messages, tables and
 // JSON, so that it can be piped.

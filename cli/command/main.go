@@ -11,8 +11,8 @@ import (
 )
 
 // The main goroutine stays on the first thread until Main has decided whether to re-execute the
-// program. The brokers of mirrormq cluster rely on Linux's parent-death signal. That setting is per
-// thread, and exec keeps only the setting of the calling thread.
+// program. The brokers that "mirrormq cluster" starts rely on Linux's parent-death signal. That
+// signal is configured per thread, and exec keeps only the setting of the thread that calls it.
 func init() { runtime.LockOSThread() }
 
 // Main executes the command line of this process and returns its exit code. A non-empty version

@@ -79,9 +79,9 @@ func variableAt(text string) string {
 	return text[:end]
 }
 
-// complete returns the escaped string that bash must insert so that the word becomes text. The
-// argument replaced is the suffix of the word that bash overwrites: bash completes only the part
-// after the last ":" or "=".
+// complete returns the escaped string that bash must insert to turn the word into the argument
+// "text". The argument "replaced" is the suffix of the word that bash overwrites: bash completes
+// only the part after the last ":" or "=".
 func (w *typedWord) complete(text, replaced string) string {
 	kept, _ := splitLine(strings.TrimSuffix(w.raw, replaced))
 	text = strings.TrimPrefix(text, kept[0])

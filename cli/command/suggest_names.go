@@ -75,8 +75,8 @@ func (s *suggester) apiAndVhost() (addresses, vhost string) {
 }
 
 // apiBeside derives the API URL from an AMQP URI by adding 10000 to the port. That is RabbitMQ's
-// convention, which mirrormq cluster follows. For unusual ports it returns "", so that the password
-// is not sent to an unrelated server.
+// convention, and the command "mirrormq cluster" follows it. For unusual ports apiBeside returns "",
+// so that the password is not sent to an unrelated server.
 func apiBeside(uri amqp.URI) string {
 	if uri.Port < 5671 || uri.Port >= 5700 {
 		return ""

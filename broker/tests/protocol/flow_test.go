@@ -34,7 +34,7 @@ func TestBodiesOfAllSizesComeThrough(t *testing.T) {
 				t.Fatalf("publish of %d bytes: got %+v, want its confirm", size, ack)
 			}
 			if _, _, got := c.Get(""); got != body {
-				t.Errorf("%d bytes in frames of %d: got a different body of %d bytes", size, frameMax, len(got))
+				t.Errorf("body of %d bytes in frames of %d bytes: got %d bytes that differ from the published body", size, frameMax, len(got))
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func TestPublishToQueuesOfSeveralGroupsIsConfirmedOnce(t *testing.T) {
 	for i := range queues {
 		for j := range messages {
 			if _, _, body := c.Get(fmt.Sprint("q", i)); body != fmt.Sprint(j) {
-				t.Fatalf(bt.BrokenPromise+"queue %d: %q, want %d", i, body, j)
+				t.Fatalf(bt.BrokenPromise+"queue %d returned the body %q, want %d", i, body, j)
 			}
 		}
 	}
@@ -129,7 +129,7 @@ func TestClosedChannelRequeuesItsUnackedMessages(t *testing.T) {
 	for _, want := range []string{"0", "2", "3", "4"} {
 		ok, _, body := other.Get("q")
 		if body != want || !ok.Redelivered {
-			t.Errorf(bt.BrokenPromise+"got %q, redelivered %v, want %q", body, ok.Redelivered, want)
+			t.Errorf(bt.BrokenPromise+"got %q with redelivered = %v, want %q marked as redelivered", body, ok.Redelivered, want)
 		}
 	}
 	bt.Call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "q"})
@@ -154,7 +154,7 @@ func TestFailedChannelAndLostConnectionRequeueToo(t *testing.T) {
 		// Close the other consumer first, so that it doesn't get the requeued message.
 		bt.Call[*amqp.ChannelCloseOk](other, &amqp.ChannelClose{})
 		if d, body := c.Delivery(); body != "body" || !d.Redelivered {
-			t.Errorf("%s: got %q, %+v after %+v; want the message redelivered", name, body, d, first)
+			t.Errorf("%s: got body %q in delivery %+v (the first delivery was %+v); want the message redelivered", name, body, d, first)
 		}
 		other.OpenChannel(1)
 		bt.Call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
@@ -172,8 +172,8 @@ func TestCancelOkComesAfterTheLastDelivery(t *testing.T) {
 	p.Declare("q", bt.DurableQueue)
 	stop := make(chan struct{})
 	done := make(chan struct{})
-	// Publish only a little ahead of the consumer. Unlimited publishing starved everything else on a
-	// slow machine.
+	// Publish only a little ahead of the consumer. On a slow machine, a publisher without a limit
+	// would starve all other goroutines.
 	room := make(chan struct{}, 300)
 	go func() {
 		defer close(done)
@@ -245,7 +245,7 @@ func TestTransactions(t *testing.T) {
 	bt.Call[*amqp.TxRollbackOk](c, &amqp.TxRollback{})
 	bt.Call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "out"})
 
-	// The acks are undone: the same deliveries can be acked again.
+	// The rollback has undone the acks, so the same deliveries can be acked again.
 	c.Publish("", "out", "a")
 	c.Publish("", "nowhere", "returned", bt.Mandatory)
 	c.Publish("", "out", strings.Repeat("b", 300_000))

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// overBothTransports runs a test twice: on a broker's plain port and on its TLS port. dial connects
-// to the port under test.
+// overBothTransports runs a test twice: on a broker's plain port and on its TLS port. The test's
+// argument "dial" connects to the port under test.
 func overBothTransports(t *testing.T, test func(t *testing.T, dial func() (net.Conn, error))) {
 	a := testcert.NewAuthority(t)
 	server := a.Issue("server")
@@ -80,7 +80,7 @@ func TestCloseAmongPublishesIsAnswered(t *testing.T) {
 
 		c = open()
 		if n := bt.Call[*amqp.QueuePurgeOk](c, &amqp.QueuePurge{Queue: "q"}).MessageCount; n != 100 {
-			t.Errorf(bt.BrokenPromise+"%d messages arrived, want the 100 from before the close", n)
+			t.Errorf(bt.BrokenPromise+"the queue has %d messages, want the 100 that were published before the close", n)
 		}
 	})
 }

@@ -22,7 +22,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 		return fmt.Sprintf("ACCESS_REFUSED - %s access to %s '%s' in vhost '/' refused for user 'u'", action, kind, name)
 	}
 	for _, test := range []struct {
-		do   amqp.Method // nil: publish to an exchange
+		do   amqp.Method // a BasicPublish is sent with a body
 		text string      // the expected error; "" if the method is allowed
 	}{
 		{&amqp.QueueDeclare{Queue: "c2"}, ""},
@@ -86,7 +86,7 @@ func TestBehaviour08Names(t *testing.T) {
 	if !strings.HasPrefix(ok.Queue, "amq.gen-") || len(ok.Queue) != len("amq.gen-")+22 {
 		t.Errorf("the generated name is %q, want amq.gen- and 22 characters", ok.Queue)
 	}
-	// From here on an empty name means that queue.
+	// From here on, an empty queue name refers to the queue that was just declared.
 	bt.Call[*amqp.QueueBindOk](c, &amqp.QueueBind{Exchange: "amq.direct"})
 	c.Publish("amq.direct", ok.Queue, "by its name as the key")
 	bt.Call[*amqp.BasicGetOk](c, &amqp.BasicGet{})
@@ -294,7 +294,7 @@ func TestBehaviour26ConsumerCancelNotify(t *testing.T) {
 		t.Errorf("basic.cancel is %+v, want the tag 'one' and no-wait", m)
 	}
 	old.ExpectSilence()
-	// The tag is free again.
+	// The cancelled consumer's tag can be used again.
 	c.Declare("r")
 	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "r", ConsumerTag: "one"})
 }
@@ -374,10 +374,10 @@ func TestBehaviour29TransientQueuesAreAccepted(t *testing.T) {
 	c := bt.OpenChannelRaw(t, address)
 	bt.Call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q"})
 	c.Publish("", "q", "body")
-	// Once the declare is answered, other connections see the earlier publish.
+	// Once the broker has answered the next declare, other connections see the publish above.
 	bt.Call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q", Passive: true})
 	other := bt.OpenChannelRaw(t, address)
 	if _, _, body := other.Get("q"); body != "body" {
-		t.Errorf("got the message %q, want body", body)
+		t.Errorf("message body = %q, want \"body\"", body)
 	}
 }

@@ -106,7 +106,7 @@ func TestBehaviour18Tune(t *testing.T) {
 	if want := (amqp.ConnectionTune{ChannelMax: 2047, FrameMax: 131072, Heartbeat: 60}); *tune != want {
 		t.Errorf("tune %+v, want %+v", *tune, want)
 	}
-	// If the client sends 0, the broker's limit applies.
+	// If the client sends a limit of 0 in tune-ok, the broker's limit applies.
 	c.Send(0, &amqp.ConnectionTuneOk{}, &amqp.ConnectionOpen{VirtualHost: "/"})
 	bt.Receive[*amqp.ConnectionOpenOk](c, 0)
 	c.Write(bt.RawFrame(3, 1, make([]byte, 131073), 0xce)[:7])
@@ -179,9 +179,9 @@ func TestBehaviour19Login(t *testing.T) {
 	}
 	for name, o := range map[string]bt.RawOptions{
 		"a mechanism that isn't offered": {Mechanism: "EXTERNAL", Response: "x", Capabilities: can},
-		"a malformed PLAIN":              {Mechanism: "PLAIN", Response: "guest", Capabilities: can},
+		"a malformed PLAIN response":     {Mechanism: "PLAIN", Response: "guest", Capabilities: can},
 		"an authorization identity":      {Mechanism: "PLAIN", Response: "guest\x00guest\x00guest", Capabilities: can},
-		"a malformed AMQPLAIN":           {Mechanism: "AMQPLAIN", Response: "\x05LOGINS", Capabilities: can},
+		"a malformed AMQPLAIN response":  {Mechanism: "AMQPLAIN", Response: "\x05LOGINS", Capabilities: can},
 	} {
 		t.Log(name)
 		c := bt.DialRaw(t, address)

@@ -17,13 +17,13 @@ func expectInOrder(c *bt.Raw, what string) {
 	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q"})
 	for i := range returnsPrefetch {
 		if _, body := c.Delivery(); body != fmt.Sprint(i) {
-			c.T.Fatalf(bt.BrokenPromise+"%s: delivery %d is message %s, want them in order", what, i, body)
+			c.T.Fatalf(bt.BrokenPromise+"%s: delivery %d is message %s, want the messages in publish order", what, i, body)
 		}
 	}
 }
 
-// A requeued message is ready only once the requeue is applied. Until then, a later request must
-// not get a later message instead.
+// A requeued message is ready only once the requeue is applied. A consumer that starts before then
+// must not get a newer message ahead of the requeued one.
 func TestRequeuedMessagesAreDeliveredFirst(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)

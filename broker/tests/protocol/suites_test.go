@@ -122,7 +122,7 @@ func TestBehaviourCCAndBCC(t *testing.T) {
 	for _, q := range []string{"a", "b", "c"} {
 		d, ok, err := ch.Get(q, true)
 		if _, seen := d.Headers["BCC"]; !ok || err != nil || seen || d.Headers["x"] != "y" || len(d.Headers["CC"].([]any)) != 3 {
-			t.Errorf("get from %s: found %t, error %v, headers %v; want CC and x but no BCC", q, ok, err, d.Headers)
+			t.Errorf("get from %s: found %t, error %v, headers %v; want the headers CC and x, but not BCC", q, ok, err, d.Headers)
 		}
 		if _, again, _ := ch.Get(q, true); again {
 			t.Errorf(bt.BrokenPromise+"%s has the message twice", q)
@@ -135,8 +135,8 @@ func TestBehaviourCCAndBCC(t *testing.T) {
 	}
 }
 
-// A message expires from d1 to d0, and from d0 to w. The consumer of w republishes it to d1 with
-// the headers that it arrived with.
+// A message expires in queue d1 and is dead-lettered to d0, where it expires again and is
+// dead-lettered to w. The consumer of w republishes the message to d1 with the headers it received.
 func TestBehaviourRepublishingIsNotADeadLetterCycle(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)

@@ -65,7 +65,8 @@ func (u *deadLetterBench) declareQueues(queues int) {
 	}
 }
 
-// measure calls kill and reports the CPU time that broker and client use until n dead letters arrive.
+// measure calls kill, which causes n dead letters. It reports the CPU time that the broker and the
+// client use until all of them have arrived.
 func (u *deadLetterBench) measure(n int, kill func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage

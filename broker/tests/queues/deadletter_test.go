@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// deathCounts lists the x-death of a delivery as "queue reason count".
+// deathCounts returns each entry of a delivery's x-death header in the form "queue reason count".
 func deathCounts(d amqp091.Delivery) (deaths []string) {
 	list, _ := d.Headers["x-death"].([]any)
 	for _, e := range list {
@@ -76,8 +76,8 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	bt.AwaitEmpty(t, b, "rekeyed")
 }
 
-// A dead letter takes a different path if source and target are in different groups, or one of them
-// is in memory.
+// A dead letter takes a different code path if its source and target queues are in different groups,
+// or if one of these queues is in memory.
 func TestBehaviour23DeadLettersCrossGroups(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -176,7 +176,7 @@ func TestBehaviour23OnlyRejectedMessagesAreDeadLettered(t *testing.T) {
 	}
 	bt.Must(t, rejected.Reject(false))
 	if d := bt.Next(t, c.Subscribe("dead")); string(d.Body) != "rejected" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want rejected", d.Body)
+		t.Errorf(bt.BrokenPromise+"the dead letter's body is %q, want \"rejected\"", d.Body)
 	}
 	bt.AwaitEmpty(t, b, "work")
 	if n := c.Messages("dead"); n != 0 {
@@ -243,7 +243,7 @@ func TestBehaviour23RejectInATransactionTakesEffectAtCommit(t *testing.T) {
 	bt.Must(t, c.TxCommit())
 	bodies := []string{string(bt.Next(t, dead).Body), string(bt.Next(t, dead).Body)}
 	if slices.Sort(bodies); !slices.Equal(bodies, []string{"committed", "rejected"}) {
-		t.Errorf(bt.BrokenPromise+"the dead letters are %q, want committed and rejected", bodies)
+		t.Errorf(bt.BrokenPromise+"the bodies in the dead-letter queue are %q, want \"committed\" and \"rejected\"", bodies)
 	}
 	bt.AwaitEmpty(t, b, "work")
 }
@@ -285,7 +285,7 @@ func TestBehaviour23DeadLettersOutliveStopAndCrash(t *testing.T) {
 			for i := range n {
 				d := bt.Next(t, dead)
 				if string(d.Body) != strconv.Itoa(i) || !slices.Equal(deathCounts(d), []string{"work rejected 1"}) {
-					t.Fatalf(bt.BrokenPromise+"dead letter %d is %q with the deaths %q, want them in order, each rejected once", i, d.Body, deathCounts(d))
+					t.Fatalf(bt.BrokenPromise+"dead letter %d is %q with the deaths %q, want the messages in publish order, each rejected once", i, d.Body, deathCounts(d))
 				}
 			}
 		})

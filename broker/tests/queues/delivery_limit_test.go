@@ -18,7 +18,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("poison"), Headers: amqp091.Table{"a": "b"}}, amqp091.Publishing{Body: []byte("behind")})
 	c.PublishConfirmed("plain", amqp091.Publishing{Body: []byte("dropped")})
 
-	// The message is requeued by a nack, by a reject, and by a lost connection.
+	// The message is requeued first by a nack, then by a reject, and then by a closed connection.
 	give := []func(*amqp091.Connection, amqp091.Delivery){
 		func(_ *amqp091.Connection, d amqp091.Delivery) { bt.Must(t, d.Nack(false, true)) },
 		func(_ *amqp091.Connection, d amqp091.Delivery) { bt.Must(t, d.Reject(true)) },
@@ -31,7 +31,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		bt.Must(t, err)
 		count, counted := d.Headers["x-delivery-count"]
 		if !ok || string(d.Body) != "poison" || d.Redelivered != (i > 0) || counted != (i > 0) || counted && count != int64(i) {
-			t.Fatalf("delivery %d: %q, redelivered %v, headers %v; want poison, with redeliveries marked and counted", i, d.Body, d.Redelivered, d.Headers)
+			t.Fatalf("delivery %d: %q, redelivered %v, headers %v; want \"poison\", with redeliveries marked and counted", i, d.Body, d.Redelivered, d.Headers)
 		}
 		back(connection, d)
 		if i < 2 {
@@ -41,7 +41,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 	}
 	d := bt.Next(t, c.Subscribe("dead"))
 	if string(d.Body) != "poison" || bt.LastDeath(d) != "q delivery_limit 1" || d.Headers["x-first-death-reason"] != "delivery_limit" || d.Headers["a"] != "b" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want \"poison\" with one delivery_limit death", d.Body, d.Headers)
 	}
 	if d := bt.Next(t, c.Subscribe("q")); string(d.Body) != "behind" || d.Redelivered {
 		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want 'behind', not redelivered", d.Body, d.Redelivered)

@@ -58,7 +58,7 @@ func TestBehaviourMaxLengthCountsReadyMessages(t *testing.T) {
 	if string(d.Body) != "3" || bt.LastDeath(d) != "q maxlen 1" || d.Headers["x-first-death-reason"] != "maxlen" {
 		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want 3 with one maxlen death", d.Body, d.Headers)
 	}
-	// A requeued message counts as ready again, and is the oldest.
+	// A requeued message counts as ready again. It is the oldest ready message, so it is dropped.
 	bt.Must(t, c.Cancel(first.ConsumerTag, false))
 	bt.Must(t, second.Nack(false, true))
 	bt.Eventually(t, "the requeued message to be dropped", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
@@ -152,8 +152,8 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 	bt.AwaitEmpty(t, b, "q")
 }
 
-// A dead letter that a full queue refuses is lost, as with RabbitMQ's at-most-once strategy. If
-// that queue dead-letters refused messages, the dead letter is forwarded.
+// If a full queue refuses a dead letter, the dead letter is lost, as with RabbitMQ's at-most-once
+// strategy. But if the full queue dead-letters the messages that it refuses, it forwards this one too.
 func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

@@ -30,7 +30,7 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 		}
 		c.ExpectEmpty(name)
 	}
-	// An in-memory queue, as in the test suite of RabbitMQ's Go client.
+	// Repeat the check with an in-memory queue, which the test suite of RabbitMQ's Go client uses.
 	_, err := c.QueueDeclare("memory", true, true, false, false, amqp091.Table{"x-message-ttl": int32(100)})
 	bt.Must(t, err)
 	published := time.Now()
@@ -144,7 +144,7 @@ func TestBehaviour23ExpiredMessagesAreDeadLettered(t *testing.T) {
 		}
 		death := d.Headers["x-death"].([]any)[0].(amqp091.Table)
 		if string(d.Body) != test.queue || d.Expiration != "" || death["original-expiration"] != test.original {
-			t.Errorf("%+v: %q with expiration %q, death %v; want the expiration only in x-death", test, d.Body, d.Expiration, death)
+			t.Errorf("case %+v: got body %q, expiration %q and death %v; want the expiration only in x-death", test, d.Body, d.Expiration, death)
 		}
 		if d.Headers["x-first-death-reason"] != "expired" || d.RoutingKey != test.queue {
 			t.Errorf("%+v: key %q, headers %v; want the original key and the reason expired", test, d.RoutingKey, d.Headers)
@@ -153,8 +153,8 @@ func TestBehaviour23ExpiredMessagesAreDeadLettered(t *testing.T) {
 	}
 }
 
-// A rejected message waits in a retry queue and comes back, as often as it is rejected. A cycle
-// that consists only of expiries ends after one round.
+// A rejected message waits in a retry queue and returns to its queue, however often it is rejected.
+// But a dead-letter cycle that consists only of expiries ends after one round.
 func TestBehaviour23ExpiredMessagesDontCycle(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

@@ -11,6 +11,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
+// In this file, "5-2" means a message with priority 5 that had index 2 among the messages published
+// together. A trailing "*" marks a redelivery.
 func TestBehaviourPriorities(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -119,7 +121,7 @@ func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 		"x-max-priority": int32(3), "x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
 	c.PublishConfirmed("q", bt.Prioritized(0, 2, 1, 2)...)
-	bt.Eventually(t, "4 dead letters", func() bool { return c.Messages("dead") == 4 })
+	bt.Eventually(t, "4 dead letters to arrive", func() bool { return c.Messages("dead") == 4 })
 	if got := c.Take("dead", 4); got != "2-1 2-3 1-2 0-0" {
 		t.Errorf(bt.BrokenPromise+"got %s, want 2-1 2-3 1-2 0-0", got)
 	}

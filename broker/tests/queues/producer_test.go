@@ -39,7 +39,7 @@ func TestRepublishedMessagesAreEnqueuedOnce(t *testing.T) {
 	first.PublishSequences("q", 6, 4)
 	other.PublishSequences("q", 1)
 	first.ExpectSequences("q", 1, 2, 3, 5, 4, 6, 1)
-	second.PublishSequences("q", 1) // It is a duplicate even after the original was consumed.
+	second.PublishSequences("q", 1) // This publish is a duplicate, although the original has been consumed.
 	first.ExpectSequences("q")
 	_, metrics := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
 	for _, want := range []string{"messages_duplicate_total 6\n", "messages_too_old_total 0\n"} {
@@ -49,7 +49,8 @@ func TestRepublishedMessagesAreEnqueuedOnce(t *testing.T) {
 	}
 }
 
-// A producer's identity includes its user, so another user can't use up its sequences.
+// A producer's identity includes its user, so another user can't use up the producer's sequence
+// numbers.
 func TestProducersOfTwoUsersAreDistinct(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -67,7 +68,8 @@ func TestProducersOfTwoUsersAreDistinct(t *testing.T) {
 	shop.ExpectSequences("q", 1, 1<<40, 1, 2)
 }
 
-// Only the publish below the window is nacked. The others in the same submission are confirmed.
+// The broker remembers only a window of a producer's latest sequence numbers, and nacks a publish
+// whose number is below that window. The other publishes in the same submission are confirmed.
 func TestAPublishBelowTheWindowIsNackedAlone(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
@@ -128,7 +130,7 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 	closed := p.NotifyClose(make(chan *amqp091.Error, 1))
 	p.Send("", "q", amqp091.Publishing{Headers: amqp091.Table{"x-producer": "p"}, Body: []byte("m")})
 	if err := <-closed; err.Code != 406 || !strings.Contains(err.Reason, "x-producer header without x-producer-sequence") {
-		t.Error(err)
+		t.Errorf("the channel closed with %v, want 406 for x-producer without x-producer-sequence", err)
 	}
 	p = bt.NewProducer(t, address, strings.Repeat("p", 255))
 	for i, sequence := range []any{int64(1), int32(2), int16(3), byte(4), int8(5), int64(1<<63 - 1)} {
@@ -209,7 +211,7 @@ func TestReturnedPublishDoesNotUseUpItsSequence(t *testing.T) {
 	put()
 	put()
 	if n := len(returns); n != 2 {
-		t.Errorf("%d returns, want still 2", n)
+		t.Errorf("%d messages were returned in total, want only the 2 from before the queue was declared", n)
 	}
 	p.ExpectSequences("q", 1)
 }
@@ -243,7 +245,7 @@ func TestInMemoryQueuesDeduplicate(t *testing.T) {
 	p.ExpectSequences("q", 1, 2)
 }
 
-// The bodies span several frames, or are large enough to be submitted alone.
+// Each body either spans several frames, or is so large that it gets a submission of its own.
 func TestLargeMessagesAreDeduplicated(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t, func(c *broker.Config) { c.FrameMax = 4096 })

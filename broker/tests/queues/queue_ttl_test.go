@@ -25,7 +25,7 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	bt.Must(t, err)
 	c.Declare("never", nil)
 	for _, q := range []string{"classic", "quorum", "memory", "never"} {
-		c.PublishConfirmed(q, bt.Texts("lost")...) // Publishing doesn't count as use.
+		c.PublishConfirmed(q, bt.Texts("lost")...) // Publishing doesn't count as using the queue.
 	}
 	for _, q := range []string{"classic", "quorum", "memory"} {
 		bt.AwaitDeleted(t, b, q)
@@ -41,7 +41,7 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	c.ExpectEmpty("classic")
 }
 
-// Consumers, gets and declares count as use.
+// Consuming, getting and declaring all count as using a queue.
 func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
@@ -88,8 +88,8 @@ func quietly(c bt.Client, name string, arguments amqp091.Table) error {
 	return err
 }
 
-// Clients use a queue just as it expires. Either the deletion wins, and they get an error or a new
-// queue, or the queue stays.
+// Clients use a queue just as it expires. There are two valid outcomes: the queue is deleted first,
+// and the clients get an error or a new queue; or the queue is not deleted.
 func TestQueueExpiryIsSafeWithConcurrentUse(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -103,7 +103,7 @@ func TestQueueExpiryIsSafeWithConcurrentUse(t *testing.T) {
 		deliveries, err := c.Consume(name, "", true, false, false, false, nil)
 		if err != nil {
 			if !strings.Contains(err.Error(), "no queue '"+name+"'") {
-				t.Fatal(err)
+				t.Fatalf("consume returned %v, want success or an error that says \"no queue\"", err)
 			}
 			continue
 		}

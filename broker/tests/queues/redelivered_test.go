@@ -25,7 +25,8 @@ func oneHeld(t *testing.T, data string) (*broker.Broker, *bt.Raw) {
 	return b, c
 }
 
-// expectGets gets a range of messages. Those numbered below redelivered must have the redelivered flag.
+// expectGets gets a range of messages. A message must have the redelivered flag if its number is
+// less than the argument "redelivered".
 func expectGets(c *bt.Raw, from, to, redelivered int) {
 	c.T.Helper()
 	for i := from; i < to; i++ {
@@ -48,8 +49,8 @@ func TestAPlannedStopMarksOnlyUnackedMessagesAsRedelivered(t *testing.T) {
 	expectGets(c, 0, 10, 1)
 }
 
-// A killed broker leaves only its disk. Any stored message may have been delivered, so it is marked
-// as redelivered. Messages published after the restart are not marked.
+// After a kill, a broker knows only what is on its disk. Any stored message may have been delivered,
+// so it is marked as redelivered. Messages published after the restart are not marked.
 func TestKillMarksStoredMessagesAsRedelivered(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()

@@ -40,7 +40,7 @@ func TestBehaviourSingleActiveConsumer(t *testing.T) {
 			bt.ExpectRange(t, third, 13, 16)
 			bt.ExpectNoDelivery(t, "the first consumer", first)
 
-			// A consumer that comes back goes to the end of the line.
+			// A consumer that subscribes again waits behind all other consumers.
 			again := c.Subscribe(name)
 			c.PublishRange(name, 16, 20)
 			bt.ExpectRange(t, third, 16, 20)

@@ -65,7 +65,7 @@ type Client struct {
 	client         *http.Client
 }
 
-// With runs fn with the first API of --api that answers.
+// With calls fn with a client for the first broker in the --api list that answers.
 func With(c *cli.Context, fn func(context.Context, *Client) error) error {
 	return WithTimeout(c, c.Duration("timeout"), fn)
 }
@@ -80,13 +80,13 @@ func WithTimeout(c *cli.Context, timeout time.Duration, fn func(context.Context,
 // ErrBrokeOff is returned when a stream fails midway. The request is not retried on another broker.
 var ErrBrokeOff = errors.New("the connection broke")
 
-// ErrCutOff is returned when a broker can't reach a majority. It has changed nothing, so the next
-// broker can be tried.
+// ErrCutOff is returned when a broker can't reach a majority. That broker has changed nothing, so
+// the request can be sent to the next broker.
 var ErrCutOff = errors.New("it can't reach a majority of the brokers")
 
-// TryEach runs fn with each API of --api in turn, until one is reached. A silent broker is moved to
-// the end of the list before fn sends it anything. Otherwise that broker would use up the timeout,
-// and might execute the request later.
+// TryEach calls fn for each broker in the --api list in turn, until a broker is reached. A broker
+// that doesn't answer a health probe is moved to the end of the list before fn sends it anything.
+// Otherwise that broker would use up the timeout, and might execute the request later.
 func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
 	var errs []error
 	code, hint := exit.Connect, ""
@@ -156,7 +156,7 @@ func New(address string) (*Client, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		shown := ""
-		if !strings.Contains(address, "@") { // There is no password in it.
+		if !strings.Contains(address, "@") { // Show the address only if it cannot contain a password.
 			shown = " " + strconv.Quote(address)
 		}
 		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api%s: not an HTTP URL", shown)
@@ -170,7 +170,7 @@ func New(address string) (*Client, error) {
 		a.password, _ = u.User.Password()
 		u.User = nil // The password must not appear in an error.
 	}
-	if path := u.Query().Get("cacertfile"); path != "" { // As in AMQP URLs.
+	if path := u.Query().Get("cacertfile"); path != "" { // AMQP URLs have the same parameter.
 		authorities, err := certificates.ReadAuthorities(path)
 		if err != nil {
 			return nil, exit.Errorf(exit.Usage, "cacertfile is the PEM file of the CA that signed the broker's certificate", "--api: %w", err)
@@ -185,8 +185,8 @@ func New(address string) (*Client, error) {
 const othersWait = 2 * time.Second
 
 // AskAll fetches an API path from all brokers of a comma-separated list in parallel. A broker that
-// fails yields a zero value. For a list of one broker AskAll returns nil, because the caller has
-// already asked that broker.
+// fails yields a zero value. If the list has only one broker, AskAll returns nil, because the caller
+// has already asked that broker.
 func AskAll[T any](ctx context.Context, list, path string) []T {
 	ctx, cancel := context.WithTimeout(ctx, othersWait)
 	defer cancel()
@@ -301,9 +301,9 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 }
 
 // Decode parses a response or a part of one. It skips fields of an unexpected type, which RabbitMQ
-// may send. For example, RabbitMQ sends [] as the channel of a consumer that is being cancelled.
+// may send. For example, while a consumer is being cancelled, RabbitMQ sends [] as its channel.
 func Decode(text []byte, v any) error {
-	err := json.Unmarshal(text, v) // After a type error it still decodes the other fields.
+	err := json.Unmarshal(text, v) // After a type error, Unmarshal still decodes the other fields.
 	var mistyped *json.UnmarshalTypeError
 	if errors.As(err, &mistyped) && mistyped.Field != "" {
 		return nil

@@ -91,13 +91,13 @@ func (w *Watched) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// WaitFor waits until the output contains part, and returns all output.
+// WaitFor waits until the output contains the string "part", and returns all output.
 func (w *Watched) WaitFor(t *testing.T, part string) string {
 	t.Helper()
 	return w.WaitForCount(t, part, min(len(part), 1))
 }
 
-// WaitForCount waits until part occurs count times in the output, and returns all output.
+// WaitForCount waits until the string "part" occurs count times in the output. It returns all output.
 func (w *Watched) WaitForCount(t *testing.T, part string, count int) string {
 	t.Helper()
 	text := w.Await(part, count)
@@ -199,15 +199,15 @@ func Main(m *testing.M, main func(version string) int, program Program) {
 			_ = os.Unsetenv(name)
 		}
 	}
-	// By default, each child process with the race detector would wait a second before it exits.
+	// By default, a child process that runs with the race detector waits a second before it exits.
 	_ = os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	cli.HelpFlag = sharedFlag{cli.HelpFlag.(*cli.BoolFlag)}
 	Execute = program
 	goleak.VerifyTestMain(m)
 }
 
-// sharedFlag lets concurrent commands use one global flag. It avoids BoolFlag.Apply, which writes
-// to the flag.
+// sharedFlag lets concurrent commands use one global flag. BoolFlag.Apply writes to the flag, so
+// sharedFlag calls it on a copy.
 type sharedFlag struct{ *cli.BoolFlag }
 
 // Apply implements cli.Flag.

@@ -99,7 +99,7 @@ func permute(app *cli.App, args []string) []string {
 			positional = append(positional, arg)
 			continue
 		}
-		if slices.Contains(cli.HelpFlag.Names(), strings.TrimLeft(arg, "-")) { // urfave/cli would treat arguments as help topics.
+		if slices.Contains(cli.HelpFlag.Names(), strings.TrimLeft(arg, "-")) { // Drop the arguments, which urfave/cli would treat as help topics.
 			return append(slices.Clone(args[:n]), "--help")
 		}
 		flags = append(flags, oneForm(command, arg))
@@ -166,7 +166,8 @@ func TakesValue(command *cli.Command, arg string) bool {
 	return FlagOf(command, arg) != nil && !isBool && !strings.Contains(arg, "=")
 }
 
-// Positional returns the command's arguments. It fails unless there is exactly one for each name.
+// Positional returns the command's arguments. It fails unless there is exactly one argument for each
+// of the given names.
 func Positional(c *cli.Context, names ...string) ([]string, error) {
 	args := c.Args().Slice()
 	if err := checkNamedArguments(c, len(names)); err != nil {
@@ -176,7 +177,7 @@ func Positional(c *cli.Context, names ...string) ([]string, error) {
 		return nil, exit.Errorf(exit.Usage, "write "+c.Command.HelpName+" "+c.Command.ArgsUsage+"; see mirrormq "+strings.TrimPrefix(c.Command.HelpName, "mirrormq ")+" --help",
 			"%s needs %s", c.Command.HelpName, strings.Join(names[len(args):], " and "))
 	}
-	if len(args) == len(names)+1 && len(names) > 0 && args[0] == "queue" { // mirrormq purge queue orders
+	if len(args) == len(names)+1 && len(names) > 0 && args[0] == "queue" { // For example: mirrormq purge queue orders
 		return nil, exit.Usagef("unexpected argument %q; did you mean %s %s?", args[1], c.Command.HelpName, ui.ShellWord(args[1]))
 	}
 	if len(args) > len(names) {

@@ -12,8 +12,8 @@ import (
 )
 
 // checkValues rejects a flag whose value is missing, which happens when a shell variable is empty.
-// The parser would otherwise use the next flag as the value. A value that looks like a flag must
-// follow "=".
+// The parser would otherwise use the next flag as the value. To pass a value that looks like a flag,
+// the user must write --flag=value.
 func checkValues(app *cli.App, args []string) error {
 	command, n := findCommand(app, args)
 	if command == nil || args[len(args)-1] == "--generate-bash-completion" {
@@ -35,8 +35,9 @@ func checkValues(app *cli.App, args []string) error {
 	return nil
 }
 
-// spacedBool looks for a boolean flag written as "--flag true" or "--flag false", where the value
-// is parsed as an argument. It returns a hint such as "write --flag=true", or "" if it finds none.
+// spacedBool looks for a boolean flag written as "--flag true" or "--flag false". The parser treats
+// such a value as a positional argument. spacedBool returns a hint such as "write --flag=true", or ""
+// if there is no such flag.
 func spacedBool(app *cli.App, args []string) string {
 	command, n := findCommand(app, args)
 	for i := n; command != nil && i+1 < len(args) && args[i] != "--"; i++ {

@@ -34,7 +34,7 @@ type timeFlag struct{ *cli.DurationFlag }
 // Apply implements cli.Flag.
 func (f timeFlag) Apply(set *flag.FlagSet) error {
 	variables := f.EnvVars
-	f.EnvVars = nil // They are read below.
+	f.EnvVars = nil // Hide the environment variables from Apply; the loop below parses them.
 	err := f.DurationFlag.Apply(set)
 	f.EnvVars = variables
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// UntilSignal returns a context that SIGINT or SIGTERM cancels, with a cause of type signalled. It
-// then restores the default handling, so a second signal ends the process at once.
+// UntilSignal returns a context that SIGINT or SIGTERM cancels. The context's cause then has the type
+// "signalled". The first signal restores the default handling, so a second one ends the process at once.
 func UntilSignal() context.Context {
 	ctx, end := context.WithCancelCause(context.Background())
 	received := make(chan os.Signal, 1)
@@ -22,7 +22,7 @@ func UntilSignal() context.Context {
 	return ctx
 }
 
-// signalled is the cause of a context that a signal has cancelled. It also matches
+// signalled is the cause of a context that a signal has cancelled. For errors.Is, it also matches
 // context.Canceled.
 type signalled struct{ os.Signal }
 

@@ -15,8 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// WriteAtomically calls write to fill a temporary file, and then renames the file to path. Only its
-// owner may read the file. If path is a pipe or a device, WriteAtomically writes to it directly.
+// WriteAtomically calls the function "write" to fill a temporary file, and then renames the file to
+// path. Only the file's owner may read it. If path is a pipe or a device, WriteAtomically writes to
+// it directly.
 func WriteAtomically(path string, write func(io.Writer) error) error {
 	if IsDirectory(path) {
 		return exit.Usagef("%s is a directory: name a file", path)
@@ -60,7 +61,7 @@ func OpenInput(c *cli.Context, path string) (io.ReadCloser, error) {
 	return file, err
 }
 
-// OpenNamed opens the file at path. Its errors name the flag that gave the path.
+// OpenNamed opens the file at path. Its error messages mention the flag that supplied the path.
 func OpenNamed(flag, path string) (*os.File, error) {
 	if path == "" {
 		return nil, exit.Usagef("%s: the path is empty", flag)
@@ -83,8 +84,8 @@ func IsDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// Await returns the result of do, or the cause of ctx if ctx ends first. A read from a terminal or
-// a pipe can't be cancelled, so do keeps running until the process exits.
+// Await returns the result of the function "do", or the cause of ctx if ctx ends first. A read from
+// a terminal or a pipe can't be cancelled, so in that case "do" keeps running until the process exits.
 func Await[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T

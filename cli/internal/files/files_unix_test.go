@@ -27,7 +27,7 @@ func TestWriteAtomicallyPreservesSymlinksAndPipes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(target); string(text) != "new" {
-		t.Errorf("the link's target holds %q (%v), want new", text, err)
+		t.Errorf("the link's target holds %q (error %v), want \"new\"", text, err)
 	}
 	if info, err := os.Lstat(link); err != nil || info.Mode()&os.ModeSymlink == 0 {
 		t.Errorf("the link is %v (%v), want it to remain a symlink", info, err)
@@ -45,6 +45,6 @@ func TestWriteAtomicallyPreservesSymlinksAndPipes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text := <-read; text != "new" {
-		t.Errorf("read %q from the pipe, want new", text)
+		t.Errorf("read %q from the pipe, want \"new\"", text)
 	}
 }

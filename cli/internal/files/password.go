@@ -16,8 +16,8 @@ import (
 // maxPassword is the maximum size of a password input, in bytes.
 const maxPassword = 32 << 10
 
-// ReadPassword reads a password that is one line of text, ignoring blank lines around it. Errors
-// begin with flag.
+// ReadPassword reads a password that is one line of text, ignoring blank lines around it. Its error
+// messages begin with the argument "flag".
 func ReadPassword(flag string, r io.Reader) (string, error) {
 	text, err := savedtext.Read(r, maxPassword)
 	if errors.Is(err, savedtext.ErrTooLarge) {

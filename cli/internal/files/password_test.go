@@ -15,7 +15,7 @@ func TestReadPasswordNormalizesEncodings(t *testing.T) {
 		"\xff\xfes\x003\x00c\x00r\x00\xe9\x00t\x00\r\x00\n\x00", "s\x003\x00c\x00r\x00\xe9\x00t\x00",
 	} {
 		if got, err := ReadPassword("--flag", strings.NewReader(saved)); got != "s3crét" || err != nil {
-			t.Errorf("readPassword(%q) = %q, %v; want s3crét", saved, got, err)
+			t.Errorf("ReadPassword(%q) = %q, %v; want s3crét", saved, got, err)
 		}
 	}
 	if _, err := ReadPassword("--flag", strings.NewReader("s3cr\xe9t\n")); err == nil || exit.Classify(err).Code != exit.Usage ||

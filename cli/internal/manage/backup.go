@@ -22,7 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// streamSilence is how long a broker may transfer no data during a backup or a restore.
+// streamSilence is the default idle timeout of a backup or a restore.
 const streamSilence = 5 * time.Minute
 
 // BackupCommand returns the command "backup".
@@ -193,8 +193,8 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 // errSilence is returned when a stream has been idle for too long.
 var errSilence = errors.New("no data was transferred")
 
-// withIdleTimeout returns a context that ends after --timeout of inactivity. Call moved to report
-// activity.
+// withIdleTimeout returns a context that ends after --timeout of inactivity. Call the returned
+// function "moved" to report activity.
 func withIdleTimeout(c *cli.Context) (ctx context.Context, moved, stop func()) {
 	silence := c.Duration("timeout")
 	ctx, cancel := context.WithCancelCause(c.Context)
@@ -213,7 +213,7 @@ func causeOr(ctx context.Context, err error) error {
 	return err
 }
 
-// activityReader calls moved after each read that returns data.
+// activityReader calls its function "touch" after each read that returns data.
 type activityReader struct {
 	r     io.Reader
 	touch func()

@@ -29,7 +29,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	checked := clitest.Run(t, "", "backup", "--check", file).Want(t, exit.OK, " is intact: 4 messages in 2 queues, ", " by b1 of release ")
 	for _, line := range []string{"/      a      3 ", "/      b      1 "} {
 		if !strings.Contains(checked.Stdout, line) {
-			t.Errorf("%q is missing in\n%s", line, checked.Stdout)
+			t.Errorf("the output of --check lacks %q:\n%s", line, checked.Stdout)
 		}
 	}
 	streamed := clitest.Run(t, "", "backup", "-", "--queue", "a", "--api", api).Want(t, exit.OK).Stdout

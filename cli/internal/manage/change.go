@@ -28,8 +28,8 @@ const (
 	unreachableTime = 15 * time.Second
 	// hearTime is how long a broker may take to learn of a change that another broker has accepted.
 	hearTime = 5 * time.Second
-	// explainTime is how long a change must be blocked for one reason before the command prints that
-	// reason.
+	// explainTime is how long a change must stay blocked for the same reason before the command prints
+	// that reason.
 	explainTime = 2 * time.Second
 )
 
@@ -40,11 +40,11 @@ type clusterChange struct {
 	body any
 	what string // describes the change, such as "b3 is being drained"
 	undo string // the command that reverts the change, if any
-	// left describes the remaining work, or returns "" when the change is done. It returns an error
-	// if the change can't finish.
+	// The function "left" describes the remaining work, or returns "" when the change is done. It
+	// returns an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
-	// leaves names the broker that the change shuts down, if any. That broker can't report the
-	// progress.
+	// "leaves" is the name of the broker that the change shuts down, if any. That broker can't report
+	// the progress.
 	leaves string
 }
 
@@ -54,8 +54,8 @@ var errOvertaken = errors.New("a later change has overtaken this one")
 // errLeaves is returned when the broker that responds is the one being removed.
 var errLeaves = errors.New("it stops when it is removed, so it can't report the result")
 
-// ask calls fn with the first broker that responds, is not leaving, and is not cut off from the
-// others.
+// ask calls fn for the first broker that responds, is not shut down by this change, and is not cut
+// off from the other brokers.
 func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api.Client, *httpapi.Cluster) error) error {
 	return api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		v := &httpapi.Cluster{}
@@ -188,7 +188,8 @@ func rebalancingLeft(v *httpapi.Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-// isDrained reports whether a draining broker has handed over all that it can and may be stopped.
+// isDrained reports whether a draining broker may be stopped, because it has handed over all the
+// leadership and copies that it can.
 func isDrained(v *httpapi.Cluster, b *httpapi.Broker) bool {
 	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
 }

@@ -49,8 +49,8 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 	return s.URL
 }
 
-// viewOf returns a cluster of b1 and the given brokers. If moves is positive, a group's copy is
-// moving off b4.
+// viewOf returns a cluster of b1 and the given brokers. The argument "moves" is the number of pending
+// moves. If it is positive, a group's copy is moving from b4 to b1.
 func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 	v := httpapi.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
 	g := httpapi.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}
@@ -178,7 +178,7 @@ func TestAClusterChangeOutlivesAnInterruptedCommand(t *testing.T) {
 		f.ServeHTTP(w, r)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if r.Method == http.MethodGet && len(f.orders) > 0 { // A poll shows that the command knows its request was accepted.
+		if r.Method == http.MethodGet && len(f.orders) > 0 { // The command polls only after it has seen its request accepted.
 			once.Do(func() { close(asked) })
 		}
 	}))
