@@ -80,7 +80,7 @@ func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 	for i := range v.Groups {
 		if g := &v.Groups[i]; v.RebalancesLeft == 0 && len(g.Members) == 2 && (g.Members[0] == name || g.Members[1] == name) {
 			return "", exit.Errorf(exit.Refused, "let another broker join first: mirrormq serve --join",
-				"%s leads nothing any more, but can't be stopped: group %d has two copies, and nothing is confirmed there without both", name, g.ID)
+				"%s leads nothing any more, but can't be stopped: group %d has two copies, and needs both to confirm messages", name, g.ID)
 		}
 	}
 	if other := drainedToo(v, b); other != "" {

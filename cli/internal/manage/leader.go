@@ -25,7 +25,7 @@ func LeaderCommand() *cli.Command {
 		Usage:     "print which broker leads a queue",
 		ArgsUsage: "QUEUE",
 		Description: `Leadership moves to another broker when the leader fails or stops. It moves back
-once that broker has caught up.
+once the original leader has caught up.
 
 Examples:
    mirrormq leader orders
@@ -93,8 +93,9 @@ func leaderNow(ctx context.Context, c *cli.Context, a *api.Client, queue string)
 	return answer, nil
 }
 
-// pidOf returns the process id of the named broker, or "" if no broker of the comma-separated list
-// has that name. The id of a process on an unlisted machine would be useless.
+// pidOf returns the process id of the named broker, or "" if no broker in the comma-separated list
+// has that name. A broker that is not listed may run on another machine, where its process id would
+// be useless to the caller.
 func pidOf(ctx context.Context, list, name string) string {
 	for address := range strings.SplitSeq(list, ",") {
 		a, err := api.New(address)
@@ -105,7 +106,7 @@ func pidOf(ctx context.Context, list, name string) string {
 		_ = a.Get(ctx, "nodes?own=true", &nodes) // A broker that is down is not the leader.
 		a.Close()
 		for _, n := range nodes {
-			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports 0 for other brokers.
+			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports the process id 0 for other brokers.
 				return n.PID
 			}
 		}

@@ -13,13 +13,13 @@ import (
 
 // listing is a command that lists one kind of object from the HTTP API.
 type listing[T any] struct {
-	things   string // the plural noun, which is also the path
+	things   string // the plural noun for the objects, which is also their API path
 	perVhost bool   // --vhost narrows the list down
 	columns  []string
 	row      func(*T) []string
-	// key identifies an object that belongs to a client. A broker that is cut off knows only its own
-	// clients, so all brokers of --api are asked and the results are merged by key. key is nil for
-	// cluster-wide objects.
+	// The function "key" identifies an object that belongs to a client, such as a connection. A broker
+	// that is cut off from the others knows only its own clients, so the command asks all brokers in
+	// --api and merges the results by key. The function is nil for cluster-wide objects.
 	key func(*T) string
 }
 
@@ -64,7 +64,7 @@ func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api.Client) er
 	return ui.Table(c.App.Writer, l.columns, rows)
 }
 
-// addOthers adds the objects from the other brokers of --api to all, skipping duplicates.
+// addOthers appends the objects of the other brokers in --api to the list "all", without duplicates.
 func (l *listing[T]) addOthers(ctx context.Context, c *cli.Context, all []json.RawMessage, path string) []json.RawMessage {
 	known := map[string]bool{}
 	isNew := func(raw json.RawMessage) bool {

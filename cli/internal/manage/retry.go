@@ -140,5 +140,6 @@ func eachPart(c *cli.Context, path string, done func(*httpapi.Moved)) error {
 	}
 }
 
-// moveTime is the timeout of one batch. It allows for some seconds without a leader.
+// moveTime is the timeout of one batch. It is long enough for a queue to have no leader for several
+// seconds.
 const moveTime = 40 * time.Second

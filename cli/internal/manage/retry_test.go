@@ -21,7 +21,7 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	printed := func(text string, r clitest.Result) {
 		t.Helper()
 		if r.Want(t, exit.OK); !strings.Contains(r.Stdout, text) {
-			t.Errorf("%q is not in %s", text, r.Stdout)
+			t.Errorf("want %q in the output, got %s", text, r.Stdout)
 		}
 	}
 	printed("two", s.Run(t, "", "consume", "elsewhere"))

@@ -32,10 +32,10 @@ type block struct {
 
 	header []string
 	rows   [][]string
-	spare  int    // trailing columns that a narrow terminal may drop
+	spare  int    // number of trailing columns that may be dropped on a narrow terminal
 	things string // the noun for one row
 	total  int    // number of all rows, including rows that were not fetched
-	least  int    // minimum number of rows; see fit
+	least  int    // minimum number of rows; see the function fit
 }
 
 // height returns the number of lines needed to show the given number of rows. That includes a blank
@@ -208,7 +208,7 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 		}
 		b.WriteString(l.text)
 		if runewidth.StringWidth(picture[i].text) < to.Width {
-			b.WriteString(ui.ClearLine) // On a full line this would erase the last character.
+			b.WriteString(ui.ClearLine) // Full lines skip this, because it would erase their last character.
 		}
 	}
 	if len(picture) < to.Height {
@@ -217,7 +217,8 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 	return b.String()
 }
 
-// troubleFirst returns a copy of list, stably sorted by descending trouble.
+// troubleFirst returns a copy of list in which the items with the highest "trouble" score come
+// first. The sort is stable.
 func troubleFirst[T any](list []T, trouble func(*T) int) []T {
 	sorted := slices.Clone(list)
 	slices.SortStableFunc(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })

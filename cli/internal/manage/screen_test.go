@@ -34,7 +34,7 @@ func TestAPictureFitsAnyTerminal(t *testing.T) {
 		for _, height := range []int{0, 1, 2, 5, 8, 12, 16, 24, 25, 70, 100} {
 			picture := fit(blocks, ui.Size{Width: width, Height: height})
 			if len(picture) > height {
-				t.Fatalf("%d×%d: %d lines don't fit the height", width, height, len(picture))
+				t.Fatalf("terminal %d×%d: the picture has %d lines, want no more than the height", width, height, len(picture))
 			}
 			for _, l := range picture {
 				if runewidth.StringWidth(l.text) > width || strings.ContainsAny(l.text, "\n\x1b") {

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// printCluster prints the state of a cluster. promotions limits how many leader changes are listed.
+// printCluster prints the state of a cluster. It lists at most "promotions" changes of leader.
 func printCluster(w io.Writer, v *httpapi.Cluster, nodes []httpapi.Node, now time.Time, promotions int) error {
 	s := ui.StyleOf(w)
 	p := &ui.Lines{W: w}
@@ -72,7 +72,7 @@ func releases(v *httpapi.Cluster, nodes []httpapi.Node) (list []string) {
 	return list
 }
 
-// onLoopback returns the brokers with a loopback address, unless all have one.
+// onLoopback returns the brokers that have a loopback address. It returns nil if all brokers do.
 func onLoopback(v *httpapi.Cluster) []string {
 	names := brokersWhere(v, func(b *httpapi.Broker) bool {
 		host, _, _ := net.SplitHostPort(b.Address)
@@ -223,7 +223,7 @@ func quorumWords(quorum string) string {
 
 func orDash(text string) string { return cmp.Or(text, "-") }
 
-// ago formats the time between then and now, using at most two units.
+// ago formats the duration from "then" to "now", using at most two units.
 func ago(now, then time.Time) string {
 	d := max(now.Sub(then), 0)
 	switch {

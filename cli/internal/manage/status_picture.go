@@ -25,7 +25,7 @@ type watchedStatus struct {
 	queueCount int
 }
 
-// watch fetches the data for one picture.
+// watch fetches the data for one picture, which is one full screen of status --watch.
 func watch(ctx context.Context, a *api.Client) (*watchedStatus, error) {
 	v, err := fetchStatus(ctx, a, false)
 	if err != nil {

@@ -103,7 +103,7 @@ func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
 		url := clitest.FakeAPI(t, map[string]string{"/api/overview": string(overview), "/api/nodes": nodesAnswer, "/api/cluster": clusterAnswer})
 		got := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK).Stdout
 		if !strings.Contains(got, want) || strings.Contains(got, "without") != (want != "") {
-			t.Errorf("when the overview counts %s: want the note %q, got %s", counted, want, got)
+			t.Errorf("when the overview counts the clients of %s: want the note %q, got %s", counted, want, got)
 		}
 	}
 }

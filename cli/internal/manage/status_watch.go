@@ -90,7 +90,7 @@ func watchOnScreen(c *cli.Context) error {
 			}
 			if last == nil {
 				if got.err != nil {
-					return got.err // A failure of the first request is probably a usage mistake.
+					return got.err // If the first request fails, the command's arguments are probably wrong.
 				}
 				if _, err := io.WriteString(w, openScreen); err != nil {
 					return err

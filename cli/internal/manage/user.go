@@ -28,7 +28,8 @@ func UserCommand() *cli.Command {
 	}
 }
 
-// listAction returns an action without arguments that calls f with the API.
+// listAction returns the action for a command that takes no arguments. The action calls f with an
+// API client.
 func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		if _, err := cmdline.Positional(c); err != nil {
@@ -38,8 +39,9 @@ func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.Ac
 	}
 }
 
-// nameAction returns an action that calls f with the API and the command's only argument. If the
-// argument is missing, the error describes it with the text in the parameter "what".
+// nameAction returns the action for a command that takes one argument. The action calls f with an
+// API client and that argument. The parameter "what" describes the argument, for the error that
+// reports it missing.
 func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api.Client, name string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := cmdline.Positional(c, what)
@@ -95,7 +97,7 @@ func userList(ctx context.Context, c *cli.Context, a *api.Client) error {
 	return ui.Table(c.App.Writer, []string{"NAME", "TAGS", "VHOST", "CONFIGURE", "WRITE", "READ"}, rows)
 }
 
-// userResult is a user that was made or changed.
+// userResult describes a user that was created or changed.
 type userResult struct {
 	Name string   `json:"name"`
 	Tags []string `json:"tags"`

@@ -67,7 +67,8 @@ func (p *passwordSetter) put(ctx context.Context, a *api.Client, c *cli.Context,
 	}{p.password, tags}, nil)
 }
 
-// splitTags parses a comma-separated list. It never returns nil, which JSON would print as null.
+// splitTags parses a comma-separated list. It never returns nil, because JSON would print nil as
+// null.
 func splitTags(list string) []string {
 	tags := []string{}
 	for tag := range strings.SplitSeq(list, ",") {
@@ -106,7 +107,7 @@ func userTagsCommand() *cli.Command {
 		Name: "tags", Usage: "replace a user's tags", ArgsUsage: "NAME [TAG …]",
 		Description: `Tags say what a user sees and may do over HTTP: administrator (everything),
 monitoring (sees the cluster and all connections), management (sees its own
-connections and vhosts). Clients of AMQP need none.
+connections and vhosts). AMQP clients need no tags.
 
 Examples:
    mirrormq user tags ops administrator

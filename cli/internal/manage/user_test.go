@@ -125,7 +125,7 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 			got = err.Error()
 		}
 		if got != c.want || len(left) > 0 {
-			t.Errorf("%q: got %q, with %q unread; want %q and all input read", c.typed, got, left, c.want)
+			t.Errorf("input %q: got %q, with %q unread; want %q and all input read", c.typed, got, left, c.want)
 		}
 	}
 }

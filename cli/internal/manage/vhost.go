@@ -34,7 +34,7 @@ func VhostCommand() *cli.Command {
 Examples:
    mirrormq vhost add test
    mirrormq vhost add test --description 'to try things out'`,
-			Flags:  api.Flags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with it"}),
+			Flags:  api.Flags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with the vhost"}),
 			Action: nameAction("a vhost's name", vhostAdd),
 		}, {
 			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",

@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// waits returns one line for each obstacle to a cluster change, with advice on how to remove it.
+// The function "waits" returns one line for each obstacle to a cluster change. The line also says
+// how to remove the obstacle.
 func waits(v *httpapi.Cluster) []string {
 	var lines []string
 	for i := range v.Groups {
@@ -58,8 +59,8 @@ func brokerWaits(v *httpapi.Cluster, b *httpapi.Broker) string {
 }
 
 // drainedToo checks whether a group's majority would depend on another drained broker once b stops.
-// It returns that broker's name, or "". Broker.MayStop isn't enough during an upgrade, because
-// leaders of release 0.2.0 count drained brokers as available.
+// It returns the name of that other broker, or "". Checking Broker.MayStop isn't enough during an
+// upgrade, because a leader that runs release 0.2.0 counts drained brokers as available.
 func drainedToo(v *httpapi.Cluster, b *httpapi.Broker) string {
 	if b.State != "draining" || b.Leaves || b.Copies > b.CopiesAhead {
 		return ""
@@ -78,14 +79,14 @@ func drainedToo(v *httpapi.Cluster, b *httpapi.Broker) string {
 	return ""
 }
 
-// isChanging reports whether groups move, or a broker joins, leaves or is being drained.
+// isChanging reports whether groups are moving, or a broker is joining, leaving or being drained.
 func isChanging(v *httpapi.Cluster) bool {
 	return v.RebalancesLeft > 0 || slices.ContainsFunc(v.Brokers, func(b httpapi.Broker) bool {
 		return b.State == "joining" || b.State == "draining" && !isDrained(v, &b)
 	})
 }
 
-// lacksCopies reports whether a group has too few copies although enough brokers are available.
+// lacksCopies reports whether a group has too few copies although the cluster has enough brokers.
 func lacksCopies(v *httpapi.Cluster) bool {
 	return slices.ContainsFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return len(g.Members) < min(v.Copies, len(v.Brokers)) })
 }

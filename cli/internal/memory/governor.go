@@ -3,14 +3,15 @@ package memory
 import "time"
 
 const (
-	// period is the sampling interval while the program is busy. quietPeriods is the number of consecutive
-	// quiet periods before memory is released. By then a broker has dropped its short-lived caches.
+	// period is the sampling interval while the program is busy. quietPeriods is the number of
+	// consecutive quiet periods after which memory is released. After that many periods, a broker has
+	// dropped its short-lived caches.
 	period       = time.Second
 	quietPeriods = 5
 	// quietBytes is the most that a program allocates in a quiet period, in bytes.
 	quietBytes = 3 << 20
-	// Memory is released only if it has grown by a quarter plus minGrowth bytes since the last release.
-	// The threshold scales because the cost of a collection grows with the heap.
+	// Memory is released only if the memory held has grown by a quarter plus minGrowth bytes since the
+	// last release. The threshold is proportional because a collection costs more on a larger heap.
 	minGrowth = 6 << 20
 )
 

@@ -16,14 +16,16 @@ const minHeadroom = 16 << 20
 // limitPeriod is the interval between reads of the control group's limit.
 const limitPeriod = 10 * time.Second
 
-// followLimit keeps Go's memory limit below the control group's until ctx ends, unless GOMEMLIMIT
-// is set. Go collects more often near its own limit, so the kernel doesn't kill the program.
+// followLimit keeps Go's memory limit below the limit of the control group until ctx ends, unless
+// GOMEMLIMIT is set. Go collects garbage more often near its own limit. That keeps the program
+// below the group's limit, at which the kernel would kill it.
 func followLimit(ctx context.Context, logger *slog.Logger, groupLimit memlimit.Provider) {
 	goLimit := func() (uint64, error) {
 		group, err := groupLimit()
 		return group - min(max(group/10, minHeadroom), group/2), err
 	}
-	// The library gets no logger: without control groups it would log an error in every period.
+	// The memlimit library gets no logger, because on a system without control groups it would log an
+	// error in every period.
 	limit, err := memlimit.Set(memlimit.WithProvider(goLimit), memlimit.WithRatio(1), memlimit.WithRefreshInterval(ctx, limitPeriod))
 	if err == nil && limit < math.MaxInt64 {
 		logger.Info("Go's memory limit is set", "limit", limit)

@@ -2,12 +2,12 @@
 // its control group.
 //
 // Go collects garbage when the heap has grown by some factor since the last collection. A program
-// that goes idle after a burst therefore keeps its garbage for minutes, and most of its system
-// memory even longer. Follow samples allocations while the program is busy, and forces a collection
-// once it is quiet. Follow then sleeps until Go's next collection.
+// that goes idle after a burst therefore keeps its garbage for minutes, and takes even longer to
+// return most of its memory to the system. Follow samples allocations while the program is busy,
+// and forces a collection once the program is quiet. Follow then sleeps until Go's next collection.
 //
 //	governor.go  when memory is given back
-//	limit.go     Go's memory limit, from the control group's
+//	limit.go     Go's memory limit, derived from the control group's limit
 package memory
 
 import (
@@ -54,8 +54,8 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// collected returns a channel that is closed after Go's next collection of garbage, which
-// comes within two minutes.
+// The function "collected" returns a channel that is closed after Go's next garbage collection.
+// That collection comes within two minutes.
 func collected() <-chan struct{} {
 	done := make(chan struct{})
 	garbage := new([]byte)
@@ -63,7 +63,8 @@ func collected() <-chan struct{} {
 	return done
 }
 
-// free collects twice, because the contents of a sync.Pool survive one collection.
+// free returns unused memory to the system. It collects garbage twice, because the contents of a
+// sync.Pool survive one collection.
 func free() {
 	runtime.GC()
 	debug.FreeOSMemory()

@@ -42,7 +42,7 @@ func TestTheGovernor(t *testing.T) {
 						t.Fatalf("step %d, sample %d of %d: action %d, want %d", i, n+1, l.periods, got, want)
 					}
 				}
-				if l.want == release { // A release halves the memory. From 50 MiB or less it leaves 10 MiB.
+				if l.want == release { // The simulated release halves the memory, or leaves 10 MiB if at most 50 MiB were held.
 					u.held = max(u.held/2, 10*mib)
 					if l.held <= 50 {
 						u.held = 10 * mib
@@ -68,7 +68,7 @@ func TestFree(t *testing.T) {
 	free()
 	after := read()
 	if full.held < before.held+60<<20 || full.allocated < before.allocated+64<<20 || after.held > before.held+8<<20 {
-		t.Errorf("held %d MiB before, %d during and %d after a burst of 64 MiB; want it to rise and fall back", before.held>>20, full.held>>20, after.held>>20)
+		t.Errorf("the program held %d MiB before, %d MiB during and %d MiB after a burst of 64 MiB; want the memory to rise and fall back", before.held>>20, full.held>>20, after.held>>20)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestTheLimitFollowsTheControlGroup(t *testing.T) {
 			<-time.After(limitPeriod)
 			synctest.Wait()
 			if got := debug.SetMemoryLimit(-1); got != want {
-				t.Errorf("group of %d MiB: %d MiB, want %d", group/mib, got/mib, want/mib)
+				t.Errorf("with a control group limit of %d MiB: Go's limit = %d MiB, want %d MiB", group/mib, got/mib, want/mib)
 			}
 		}
 	})
@@ -116,7 +116,7 @@ func TestAStarvedProgramIsNotQuiet(t *testing.T) {
 	var g governor
 	for range 2 * quietPeriods {
 		if got := g.observe(usage{held: 100 << 20}, true); got != wait {
-			t.Fatalf("action %d, want it to wait", got)
+			t.Fatalf("observe returned the action %d, want the action wait", got)
 		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 const maxName = 255
 
 // checkNames rejects arguments and keys that are too long for AMQP. It also rejects empty
-// arguments, which often come from an unset variable. Only queue declare accepts an empty name: the
-// broker then generates one.
+// arguments, which often come from an unset shell variable. Only the command "queue declare" accepts
+// an empty name: the broker then generates one.
 func checkNames(c *cli.Context) error {
 	for _, name := range append(c.Args().Slice(), c.String("routing-key")) {
 		if len(name) > maxName {

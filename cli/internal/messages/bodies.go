@@ -31,7 +31,7 @@ type bodies struct {
 	lines <-chan line // nil without a reader
 	typed bool        // the input is a terminal
 	stop  context.CancelFunc
-	// warning describes a suspicious body that was published anyway.
+	// The field "warning" describes a suspicious body that was published anyway.
 	warning string
 }
 
@@ -40,8 +40,8 @@ type line struct {
 	err  error
 }
 
-// newBodies reads the flags and arguments that say what is published. total is
-// the number of messages, 0 if that depends on the input.
+// newBodies reads the flags and arguments that say what to publish. The result "total" is the
+// number of messages, or 0 if that number depends on the input.
 func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error) {
 	count := int64(c.Int("count"))
 	if c.IsSet("count") && count < 1 {

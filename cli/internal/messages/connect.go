@@ -56,7 +56,8 @@ type session struct {
 }
 
 // connect opens a session with the first broker of --url that accepts it. After a refused login it
-// tries one more broker, because a dying broker closes the socket in the same way.
+// tries the remaining brokers until a second one refuses. One refusal is not proof, because a dying
+// broker closes the socket in the same way as a broker that refuses a login.
 func connect(c *cli.Context) (*session, error) {
 	if err := checkNames(c); err != nil {
 		return nil, err
@@ -180,8 +181,8 @@ func withSession(c *cli.Context, fn func(*session) error) error {
 }
 
 // withClient runs fn with an SDK client, and closes the client afterwards. If its broker is lost,
-// the client reconnects to another broker of --url. State changes of the connection with the given
-// role are printed to standard error.
+// the client reconnects to another broker of --url. withClient prints the state changes of the
+// client's connection for the given role to standard error.
 func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error) error {
 	host, _ := os.Hostname() // The host name is only informative.
 	connected, err := client.Dial(c.Context, c.String("url"), client.Config{

@@ -115,7 +115,7 @@ func consume(c *cli.Context) error {
 		prefetch = 0 // All messages stay unacknowledged until the end.
 	}
 	if k.count > 0 {
-		k.noAck = false // The broker would send, and drop, more than count messages.
+		k.noAck = false // Without acks, the broker would send and delete more than --count messages.
 	}
 	if k.count > 0 && (prefetch == 0 || k.count < int64(prefetch)) {
 		prefetch = int(min(k.count, 65535))
@@ -137,7 +137,7 @@ func consume(c *cli.Context) error {
 }
 
 // isFile reports whether w is a regular file. Other output, such as a pipe, may end up on the
-// terminal.
+// terminal, where it would mix with the progress line.
 func isFile(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -147,7 +147,7 @@ func isFile(w io.Writer) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// errLate means that no message arrived within --timeout.
+// errLate is the cause of the cancellation when no message arrives within --timeout.
 var errLate = errors.New("no message in time")
 
 // run prints messages. It returns nil after Ctrl-C, after count messages, or when the queue is
@@ -183,7 +183,7 @@ func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came 
 		}
 		came()
 		if err := k.take(d); errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrClosed) {
-			return nil // The reader has closed the pipe (| head). The rest is requeued.
+			return nil // The reader, such as head(1), has closed the pipe. Unprinted messages are requeued.
 		} else if err != nil {
 			return err
 		}

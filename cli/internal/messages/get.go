@@ -87,8 +87,8 @@ func get(c *cli.Context) error {
 	})
 }
 
-// settleAll settles all deliveries up to tag. Closing the channel waits until
-// the broker has done so.
+// settleAll settles all deliveries up to tag. It then closes the channel, which waits until the
+// broker has processed the settlement.
 func settleAll(s *session, tag uint64, requeue, noAck bool) error {
 	var err error
 	switch {

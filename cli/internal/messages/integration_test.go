@@ -100,7 +100,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	const want = `{"content_type":"application/json","correlation_id":"c","delivery_mode":2,"expiration":"3600000",` +
 		`"headers":{"a":"x,y","n":5},"message_id":"m","priority":4,"type":"t"}`
 	if string(got) != want || m.RoutingKey != q || m.Redelivered || *m.Remaining != 0 {
-		t.Errorf("got  %s\nwant %s in %s", got, want, r.Stdout)
+		t.Errorf("properties = %s\nwant %s\nand the queue's name as routing key, no redelivery and 0 remaining messages in %s", got, want, r.Stdout)
 	}
 	r = c.Run(t, "", "get", q, "-o", "json").Want(t, exit.OK)
 	if !strings.Contains(r.Stdout, `"redelivered":true`) {
@@ -118,7 +118,7 @@ func TestPublishWarnsOfUnroutableMessagesWhileRunning(t *testing.T) {
 		done <- clitest.Execute(t.Context(), []string{"mirrormq", "publish", "nosuch", "--url", url}, r, io.Discard, said)
 	}()
 	go func() {
-		for range time.Tick(10 * time.Millisecond) { // Until the reader is closed.
+		for range time.Tick(10 * time.Millisecond) { // The loop ends when the pipe is closed.
 			if _, err := io.WriteString(w, "x\n"); err != nil {
 				return
 			}

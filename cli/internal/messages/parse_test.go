@@ -96,7 +96,7 @@ func TestBodies(t *testing.T) {
 			continue
 		}
 		if err != nil || !reflect.DeepEqual(got, c.want) || total != c.total {
-			t.Errorf("%q %s: got %q, %d, %v; want %q, %d", c.stdin, c.args, got, total, err, c.want, c.total)
+			t.Errorf("stdin %q, arguments %s: got the bodies %q, total %d, error %v; want %q and total %d", c.stdin, c.args, got, total, err, c.want, c.total)
 		}
 	}
 	if _, _, err := bodiesOf(t, "", "--file", t.TempDir()+"/missing"); exit.Classify(err).Code != exit.NotFound {

@@ -13,8 +13,8 @@ type publication struct {
 	sequence int64
 }
 
-// printedMessages remembers the newest messages that were printed and acknowledged. They are
-// redelivered if their broker fails before the ack is on disk.
+// printedMessages remembers the newest messages that were printed and acknowledged, so that none is
+// printed twice. Such a message is redelivered if its broker fails before the ack is on disk.
 type printedMessages struct {
 	known map[publication]struct{}
 	ring  []publication

@@ -89,7 +89,7 @@ func TestMessagesAreEscapedOnTerminalsOnly(t *testing.T) {
 			}
 		}
 		if terminal.String() != test.terminal || pipe.String() != test.pipe {
-			t.Errorf("%s: %q on a terminal, %q into a pipe; want %q and %q", test.format, terminal.String(), pipe.String(), test.terminal, test.pipe)
+			t.Errorf("format %s printed %q on a terminal and %q into a pipe; want %q and %q", test.format, terminal.String(), pipe.String(), test.terminal, test.pipe)
 		}
 	}
 }

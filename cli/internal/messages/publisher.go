@@ -15,16 +15,16 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// maxWindow is the largest window of the SDK.
+// maxWindow is the most unconfirmed messages that the SDK (package client) allows.
 const maxWindow = 4000
 
 // tellReturnsAfter is the delay between the first returned message and the warning about it.
 const tellReturnsAfter = 500 * time.Millisecond
 
-// publisher sends messages with at most window of them unconfirmed.
+// publisher sends messages, and keeps at most "window" of them unconfirmed at a time.
 //
-// It uses two goroutines: run publishes, and settle waits for the confirms in order. A fatal error
-// in settle cancels the publishing.
+// It uses two goroutines. The method "run" publishes, and the method "settle" waits for the
+// confirms in order. A fatal error in settle cancels the publishing.
 type publisher struct {
 	exchange, key string
 	template      client.Message
@@ -106,8 +106,8 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies 
 	}
 }
 
-// settle waits for the confirm of each message, in the order they were sent. It only counts nacked
-// and returned messages; outcome turns them into an error later.
+// settle waits for the confirm of each message, in the order they were sent. Nacked and returned
+// messages don't stop it: it counts them, and publisher.outcome turns the counts into an error later.
 func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmation) error {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -132,8 +132,9 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 	return nil
 }
 
-// returned counts a returned message. If returns continue for tellReturnsAfter, it prints one
-// warning, because the command may never end. A short command just reports the error at its end.
+// The method "returned" counts a returned message. If messages keep coming back for longer than
+// tellReturnsAfter, it prints one warning, because the command may run forever and never report its
+// final error. A short command prints no warning, and reports the error when it ends.
 func (p *publisher) returned(message *client.UnroutableError) {
 	if p.returns.count++; p.returns.count == 1 {
 		p.returns.first, p.returns.since = message, time.Now()

@@ -2,8 +2,8 @@ package messages
 
 import "github.com/urfave/cli/v2"
 
-// jsonFlag returns the --json flag of commands that change something. With it, they print only
-// their result to standard output, using the field names of the HTTP API.
+// jsonFlag returns the --json flag of commands that change something. With this flag, a command
+// prints only its result to standard output, using the field names of the HTTP API.
 func jsonFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "json", Usage: "print the result as JSON"}
 }

@@ -13,11 +13,13 @@ type rule struct {
 	into func(value string) (as string, problem string) // converts the value; nil keeps it
 	why  string                                         // why there is no flag, or a note about the flag
 	do   func(*translator, Setting)                     // if set, handles the setting instead
-	// risky reports whether leaving the setting out weakens security; nil if it never does.
+	// The function "risky" reports whether leaving the setting out weakens security. It is nil for
+	// settings that are always safe to leave out.
 	risky func(*translator, Setting) bool
 }
 
-// unless marks a setting as risky unless it has one of the harmless values.
+// The function "unless" returns a check for rule.risky. The check reports every value as risky,
+// except the harmless ones.
 func unless(harmless ...string) func(*translator, Setting) bool {
 	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }
 }
@@ -26,8 +28,8 @@ func forbidsPasswords(t *translator, _ Setting) bool {
 	return !t.lists("auth_mechanisms.", "PLAIN", "AMQPLAIN")
 }
 
-// bypassesOwnUsers reports whether auth_backends lacks an "internal" entry for both authentication
-// and authorization.
+// bypassesOwnUsers reports whether RabbitMQ's own user database is bypassed. That is the case if no
+// entry of auth_backends uses the backend "internal" for both authentication and authorization.
 func bypassesOwnUsers(t *translator, _ Setting) bool {
 	for key, value := range t.values {
 		if strings.HasPrefix(key, "auth_backends.") && strings.Count(key, ".") == 1 && strings.TrimPrefix(value, "rabbit_auth_backend_") == "internal" {
@@ -99,7 +101,7 @@ var rules = []rule{
 	{key: "vm_memory_calculation_strategy", why: tuned},
 	{key: "total_memory_available_override_value", why: "write memory-high-watermark as a size"},
 	{key: "disk_free_limit.absolute", flag: "disk-free-limit", into: size},
-	{key: "disk_free_limit.relative", why: "write disk-free-limit as a size: this many times the machine's memory"},
+	{key: "disk_free_limit.relative", why: "write disk-free-limit as a size: multiply the machine's memory by this number"},
 	{key: "cluster_formation.classic_config.nodes.*", do: func(t *translator, s Setting) { t.nodes = append(t.nodes, s) }},
 	{key: "cluster_formation.peer_discovery_backend", why: "list all brokers in --cluster, or some running brokers in --join"},
 	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
@@ -109,7 +111,7 @@ var rules = []rule{
 	{key: "mirroring_sync_batch_size", why: tuned},
 	{key: "queue_master_locator", why: "use the classic queue argument x-queue-master-locator, or the policy key queue-master-locator"},
 	{key: "queue_leader_locator", why: "use the quorum queue argument x-queue-leader-locator, or the policy key queue-leader-locator"},
-	{key: "consumer_timeout", why: "an unacknowledged message holds up nothing else, and waits as long as its consumer is there"},
+	{key: "consumer_timeout", why: "an unacknowledged message blocks nothing else, and stays with its consumer until that consumer leaves"},
 	{key: "log.console.level", flag: "log-level", into: level},
 	{key: "log.file.level", flag: "log-level", into: level},
 	{key: "log.default.level", flag: "log-level", into: level},
@@ -133,13 +135,13 @@ var rules = []rule{
 	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
 	{key: "prometheus.ssl.port", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
-	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions decide", risky: bypassesOwnUsers},
+	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions control access", risky: bypassesOwnUsers},
 	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},
 	{key: "auth_ldap.*", why: "only the cluster's own users can log in"},
 	{key: "auth_http.*", why: "only the cluster's own users can log in"},
 	{key: "auth_oauth2.*", why: "only the cluster's own users can log in"},
 	{key: "ssl_cert_login_from", why: "a certificate lets a client connect, but does not identify its user"},
-	{key: "credential_validator.*", why: "any password that is not empty will do", risky: unless("rabbit_credential_validator_accept_everything")},
+	{key: "credential_validator.*", why: "any password that is not empty is accepted", risky: unless("rabbit_credential_validator_accept_everything")},
 	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; existing SHA-512 and MD5 hashes still work", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},
 	{key: "tcp_listen_options.*", why: tuned},
 	{key: "num_acceptors.*", why: tuned},

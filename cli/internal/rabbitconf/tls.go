@@ -9,7 +9,7 @@ import (
 const amqpTLS = "ssl_options."
 
 // tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
-// all listeners, which comes from the first prefix in use.
+// all listeners. That certificate comes from the first prefix whose options are in use.
 var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_opts."}
 
 // deferTLS keeps a TLS option until the listeners are known.

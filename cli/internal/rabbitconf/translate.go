@@ -24,7 +24,7 @@ type Flag struct {
 	Note        string
 }
 
-// Left is a setting without a counterpart.
+// Left is a setting that was left out, because no flag matches it.
 type Left struct {
 	Setting
 	Why  string
@@ -37,7 +37,7 @@ type Loss int
 const (
 	Harmless Loss = iota
 	Notable       // the operator should be told
-	Risky         // it weakens security
+	Risky         // leaving the setting out weakens security
 )
 
 // Translate converts settings to flags of mirrormq serve.
@@ -46,8 +46,8 @@ func Translate(settings []Setting) Translation {
 	settings = slices.Clone(settings)
 	for i := range settings {
 		s := &settings[i]
-		// Double quotes are part of a user name or password. Around other values they are an obvious
-		// mistake, so strip them.
+		// In a user name or password, double quotes are part of the value. Around other values they are
+		// an obvious mistake, so strip them.
 		if s.Key != "default_user" && s.Key != "default_pass" {
 			s.Value = strings.Trim(s.Value, `"`)
 		}
@@ -108,7 +108,7 @@ func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	}
 }
 
-// lists reports whether a key with the prefix has one of the values.
+// The method "lists" reports whether any key with the given prefix has one of the given values.
 func (t *translator) lists(prefix string, values ...string) bool {
 	for key, value := range t.values {
 		if strings.HasPrefix(key, prefix) && slices.Contains(values, value) {
@@ -170,7 +170,8 @@ func listener(flag string) func(*translator, Setting) {
 	}
 }
 
-// part returns a handler for an address whose host ("ip") and port are separate settings.
+// part returns a handler for an address whose host ("ip") and port are separate settings. The
+// address has the port otherPort unless a setting gives one.
 func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })
@@ -201,7 +202,8 @@ func olderListener(t *translator, s Setting) {
 	}
 }
 
-// shortUnit matches a size whose unit lacks its B. RabbitMQ 3.13 reads G as GB and Gi as GiB; our flags read G as GiB.
+// shortUnit matches a size whose unit lacks the final B. The B must be added, because RabbitMQ 3.13
+// reads G as GB and Gi as GiB, while MirrorMQ's flags read G as GiB.
 var shortUnit = regexp.MustCompile(`(?i)\d\s*[kmgt]i?$`)
 
 func size(value string) (string, string) {

@@ -58,7 +58,7 @@ func TestSettingsBecomeFlags(t *testing.T) {
 		"cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b": {"cluster", "a=a:6222,b=b:6222"},
 	} {
 		if flags, _ := translate(t, text); flags[want[0]] != want[1] {
-			t.Errorf("%s: the flags are %v, want %s", text, flags, want)
+			t.Errorf("%s: the flags are %v, want the flag and value %s", text, flags, want)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestUntranslatableSettingsAreListed(t *testing.T) {
 			found = found || strings.Contains(why, want)
 		}
 		if !found {
-			t.Errorf("%s: flags %v, left out %v; want a reason with %s", text, flags, left, want)
+			t.Errorf("%s: the flags are %v, and the settings left out are %v; want a reason that contains %s", text, flags, left, want)
 		}
 	}
 }

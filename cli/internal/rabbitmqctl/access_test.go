@@ -24,7 +24,7 @@ func TestAStoppedBrokerRemovesItsAccessFile(t *testing.T) {
 func TestAProgramAtACrashedBrokersPortGetsNoSecret(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != localaccess.ProofPath || r.Header.Get("Authorization") != "" {
-			t.Errorf("got %s %s %v, want only a challenge", r.Method, r.URL, r.Header)
+			t.Errorf("the other program received %s %s %v, want only a request to prove its identity, without credentials", r.Method, r.URL, r.Header)
 		}
 	}))
 	defer other.Close()

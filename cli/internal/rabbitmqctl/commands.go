@@ -25,7 +25,7 @@ import (
 // command is a command of RabbitMQ's tools.
 type command struct {
 	name, arguments, help string
-	least, most           int // number of arguments; most is -1 for no limit
+	least, most           int // the minimum and maximum number of arguments; a maximum of -1 means no limit
 	timeout               time.Duration
 	waits                 bool // wait for the broker to start
 	run                   func(ctx context.Context, x *ctl, args []string) error
@@ -43,7 +43,7 @@ func (c *command) checkCount(args []string) string {
 	return ""
 }
 
-// commands has the commands in the order of the help.
+// commands lists the commands in the order in which the help text shows them.
 var commands = []command{
 	{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, 5 * time.Minute, true, awaitStartup},
 	{"cluster_status", "", "shows the brokers of the cluster", 0, 0, 0, false, clusterStatus},

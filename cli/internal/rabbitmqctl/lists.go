@@ -29,7 +29,8 @@ func parseColumns(names string) (columns []column) {
 	return columns
 }
 
-// The available columns of each list. MirrorMQ has no Erlang pids, so pid shows the broker's name.
+// These are the available columns of each list. MirrorMQ has no Erlang pids, so the column "pid"
+// shows the broker's name.
 var (
 	queueColumns = parseColumns(`name durable auto_delete exclusive arguments policy operator_policy effective_policy_definition pid=node node
 		messages messages_ready messages_unacknowledged message_bytes message_bytes_ready message_bytes_unacknowledged
@@ -39,7 +40,8 @@ var (
 	vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// chosen returns the columns that args request, or the default columns (usual) if args is empty.
+// The function "chosen" returns the columns that args request. If args is empty, it returns the
+// default columns, which are named in "usual".
 func chosen(all []column, args []string, usual string) ([]column, error) {
 	var names []string
 	for _, arg := range args { // "name,messages" and "name messages" are equivalent.
