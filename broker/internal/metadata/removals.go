@@ -18,23 +18,25 @@ const (
 	// removalInterval is the time between attempts; removalTimeout is the timeout of one attempt.
 	removalInterval = time.Second
 	removalTimeout  = 3 * time.Second
-	// maxQueryTime limits how long a group is queried before its missing queues are unregistered,
-	// because its answers go stale.
+	// maxQueryTime limits the time spent asking a group which queues it still has. The missing queues
+	// must be unregistered soon after that, because the group's answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners bounds how many connections are remembered although they own no queue in the local
-	// topology. They are remembered because a queue may have been registered while this broker was cut off.
+	// maxOwners bounds how many closed connections are remembered although they own no queue in the
+	// local topology. Such a connection may own a queue that was registered while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
 // removals holds the work of unregistering queues until the topology has a majority again. It
-// covers queues that their groups may have deleted, and exclusive queues of closed connections.
+// covers two kinds of queues: those that may have been deleted in their group, and the exclusive
+// queues of closed connections.
 //
-// The ops are not left pending in a gateway for a later leader. By then a queue may have been
-// recreated (see Store.Reconcile) and have messages. So each attempt asks the group again.
+// The ops that unregister them are not left pending in a gateway until there is a new leader. By
+// then a queue may have been recreated (see Store.Reconcile) and have messages. So each attempt
+// asks the group again whether it has the queue.
 type removals struct {
 	mu sync.Mutex
-	// queues is bounded by the registry's size. Each queue was still registered when it was added, or
-	// at the last attempt that reached the topology's leader.
+	// queues is bounded by the registry's size. Each queue in it was still registered when it was
+	// added here, or at the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
 	owners map[string]struct{}
 	// running is true while finishRemovals runs.
@@ -163,8 +165,8 @@ func (m *Store) tryRemovals() bool {
 	return r.running
 }
 
-// removeMissing checks the first n of the given queues, which belong to one group, and unregisters any
-// that the group lacks. It chooses n and returns it.
+// removeMissing checks a prefix of the given queues, which all belong to one group, and unregisters
+// those that the group lacks. It returns n, the number of queues that it checked.
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 	defer cancel()

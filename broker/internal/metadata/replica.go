@@ -20,14 +20,14 @@ import (
 // Entries releases the topology's log entries. The state never refers back to an applied entry, and
 // a restart replays only the entries above the checkpoint.
 type Entries interface {
-	// Release releases entries. They stay readable until a checkpoint has passed them.
+	// Release releases entries. They stay readable until a checkpoint covers them.
 	Release(g entry.GroupID, indexes ...uint64)
 	// ReleaseExcept releases the entries below the checkpoint that are not live.
 	ReleaseExcept(g entry.GroupID, live func(index uint64) bool)
 }
 
-// replica is the topology's raft group on this broker: a loop whose state every
-// connection reads. The loop calls its methods.
+// replica is the topology's raft group on this broker. Every connection reads its state. The
+// group's loop calls the replica's methods.
 type replica struct {
 	store  *Store
 	loop   *raftgroup.Loop
@@ -36,18 +36,19 @@ type replica struct {
 	node        *replicate.Node
 	checkpoints *raftgroup.Checkpointer
 	entries     Entries
-	// toRelease lists the entries applied in this round. trimmed is true once the entries from before
-	// this start have been released.
+	// toRelease lists the entries applied in this round. trimmed is true once the entries written
+	// before this process started have been released.
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the value last passed to OnMembers. aligned is when alignMembers last checked it.
+	// members is the value last passed to OnMembers. aligned is when alignMembers last checked the
+	// members.
 	members *topology.Members
 	aligned time.Time
-	// proposing is true while a submission from propose is in flight.
+	// proposing is true while a submission made by replica.propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
 	// started is true once clients may be served: see Store.ForgetTransient.
@@ -63,7 +64,7 @@ type replica struct {
 	applied sync.Cond
 }
 
-// open makes the replica, with a loop that does not run yet.
+// open initializes the replica. Its loop does not run yet.
 func (m *Store) open(state *topology.State) {
 	r := &m.replica
 	r.store = m
@@ -253,8 +254,8 @@ func (r *replica) Lead(term uint64) {
 
 func (r *replica) Follow() { r.server.Follow() }
 
-// NextDue sets no deadline: the leader's work on members and format level can wait for a quiescent
-// loop's ticks.
+// NextDue sets no deadline. The leader's work on the members and the format level is not urgent, so
+// it can wait for the ticks that a loop gets while it is quiescent.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
 }
@@ -269,7 +270,7 @@ func (r *replica) LoopEnded(error) {
 // Unlike a queue group's state, the topology is small.
 func (r *replica) Snapshot() func(io.Writer) error {
 	var b bytes.Buffer
-	err := r.mu.state.Checkpoint(&b) // Only this goroutine changes it.
+	err := r.mu.state.Checkpoint(&b) // Needs no lock: only this goroutine changes the state.
 	return func(w io.Writer) error {
 		if err != nil {
 			return err

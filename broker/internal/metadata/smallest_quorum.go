@@ -10,14 +10,14 @@ import (
 )
 
 // smallestQuorums tracks, per group, the smallest numeric ack quorum above 1 that any queue uses.
-// If it is below the majority, an election must compare the positions of more than a majority of
-// the copies (see elect).
+// If that quorum is below the majority, an election must compare the log positions of more than a
+// majority of the copies (see package elect).
 type smallestQuorums struct {
 	// counts holds the number of queues by group and ack quorum. The topology's loop owns it.
 	counts map[entry.GroupID]map[int]int
 	// smallest is rebuilt whenever counts changes. Any goroutine may read it.
 	smallest atomic.Pointer[map[entry.GroupID]int]
-	// known is set once the topology here is up to date.
+	// known is set once the local topology is up to date.
 	known atomic.Bool
 }
 
@@ -69,12 +69,12 @@ func (u *smallestQuorums) of(g entry.GroupID) int { return (*u.smallest.Load())[
 
 // SmallestQuorum returns the smallest numeric ack quorum above 1 in use in a group, or 0 if there
 // is none. The result may be a majority or more, which does not affect elections. Until the local
-// topology has caught up, as after a restart of all brokers, it returns the worst case, 2. It is
-// cheap, because every round of a loop calls it.
+// topology has caught up, as after a restart of all brokers, it returns the worst case, 2. It must
+// be cheap, because a group's loop calls it in every round.
 func (m *Store) SmallestQuorum(g entry.GroupID) int {
 	switch {
 	case g == entry.Topology:
-		return 0 // Always confirmed at a majority.
+		return 0 // Changes of the topology are always confirmed by a majority.
 	case !m.replica.quorums.known.Load():
 		return 2
 	}

@@ -22,9 +22,9 @@ const (
 )
 
 // Spread relocates queues between groups to even out the queue counts, while this broker leads the
-// topology. After groups are added, as when a standalone broker becomes a cluster, it evens them
-// out fully. Otherwise it tolerates the imbalance that comes from assigning queues near their
-// clients.
+// topology. After groups are added, as when a standalone broker becomes a cluster, it evens out the
+// counts fully. At other times it tolerates the imbalance that comes from assigning queues near
+// their clients.
 func (m *Store) Spread() {
 	pause := spreadInterval
 	for base.Sleep(m.Context, pause) == nil {
@@ -63,8 +63,8 @@ func (m *Store) spreadSome() bool {
 }
 
 // toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with the
-// destination. The destination is 0 if the difference is at most allowed. The list is empty while
-// all candidates are still being relocated.
+// destination. The destination is 0 if the queue counts of these two groups differ by no more than
+// the argument "allowed". The list is empty while all candidates are still being relocated.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

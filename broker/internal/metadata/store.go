@@ -45,8 +45,9 @@ type Observer interface {
 	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
-	// OnRelocated is called with queues that have changed groups. It returns once no local client has an
-	// unsubmitted publish for their old groups. relocations is the value of Store.Relocations after the change.
+	// OnRelocated is called with queues that have changed groups. It returns once no local client has
+	// an unsubmitted publish for the old groups of these queues. The argument "relocations" is the
+	// value of Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
@@ -60,7 +61,8 @@ type Store struct {
 	assignments assignments
 	alarm       memoryAlarm
 	logins      logins
-	// abandoned counts the running deletions of auto-delete queues that no client waits for.
+	// abandoned counts the deletions of auto-delete queues that still run although no client waits for
+	// them.
 	abandoned atomic.Int64
 	removals  removals
 	// evenly is true after groups were added, until all groups have equally many queues.
@@ -69,7 +71,7 @@ type Store struct {
 	relocating chan struct{}
 }
 
-// New returns a store that starts from state. The caller must run its loop.
+// New returns a store with the given initial state. The caller must run the store's loop.
 func New(config Config, state *topology.State) *Store {
 	m := &Store{Config: config, relocating: make(chan struct{}, 1)}
 	m.open(state)

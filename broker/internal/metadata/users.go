@@ -22,7 +22,7 @@ func HashPassword(password string) []byte {
 
 // MakeFirstUser replaces guest with an administrator, unless another user exists or name is "".
 // Several brokers of a cluster may call it at the same time.
-// REQUIRES: the topology here is up to date.
+// REQUIRES: the local topology is up to date.
 func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
 	users := 0
 	if name == "" {

@@ -26,8 +26,9 @@ const (
 // metric is a row of the table.
 type metric struct {
 	kind prometheus.ValueType
-	// own and rabbitMQ are the metric's names without their prefixes. An empty name is not exported.
-	// If RabbitMQ's releases use different names, rabbitMQ lists them, separated by spaces.
+	// The fields "own" and "rabbitMQ" are the metric's names in MirrorMQ and in RabbitMQ, without
+	// their prefixes. An empty name is not exported. If RabbitMQ's releases use different names,
+	// rabbitMQ lists them, separated by spaces.
 	own, rabbitMQ string
 	help          string
 	reading
@@ -38,7 +39,7 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// send sends the metric's series. fixed holds labels that are the same for all of them.
+// send sends the metric's series. The labels in "fixed" are the same for all series.
 func (m *metric) send(out chan<- prometheus.Metric, s *snapshot, name string, fixed prometheus.Labels) {
 	desc := prometheus.NewDesc(name, m.help, m.labels, fixed)
 	if m.histogram != nil {

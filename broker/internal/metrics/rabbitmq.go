@@ -12,7 +12,7 @@ import (
 // RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is the MirrorMQ version.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
-	// prefixes maps each scope that the path serves to its metric name prefix.
+	// The map "prefixes" has a metric name prefix for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -20,7 +20,7 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 			s.endpoint = endpoint
 			registry := prometheus.NewRegistry()
 			registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
-			// OpenMetrics formats histogram bounds in the way that the dashboards query them.
+			// The dashboards query histogram bounds as OpenMetrics formats them, so enable that format.
 			promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
 		})
 	}
@@ -32,7 +32,8 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 	return mux
 }
 
-// collectRabbitMQ sends the metrics of one endpoint. selected names the families for "detailed".
+// collectRabbitMQ sends the metrics of one endpoint. For the endpoint "detailed", the argument
+// "selected" lists the requested families.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
 	for _, f := range table {
 		prefix := prefixes[f.scope]

@@ -24,12 +24,13 @@ type (
 	exchange   = httpapi.Exchange
 )
 
-// A reading gets a metric's values from a snapshot. Exactly one of series and histogram is set.
+// A reading gets a metric's values from a snapshot. Either the field "series" or the field
+// "histogram" is set, never both.
 type reading struct {
 	labels    []string
 	series    func(*snapshot, addSeries)
 	histogram func(*snapshot, *prometheus.Desc) prometheus.Metric
-	// aggregate, if set, replaces the series at RabbitMQ's /metrics.
+	// aggregate, if set, returns a single value that replaces all the series at RabbitMQ's /metrics.
 	aggregate func(*snapshot) float64
 }
 
@@ -44,12 +45,12 @@ func labelled(series func(*snapshot, addSeries), labels ...string) reading {
 	return reading{labels: labels, series: series}
 }
 
-// one reads a single value for the broker.
+// one returns a reading of a single value for the whole broker.
 func one[N number](get func(*snapshot) N) reading {
 	return labelled(func(s *snapshot, add addSeries) { add(float64(get(s))) })
 }
 
-// total reads one of the broker's totals.
+// total returns a reading of one of the broker's totals.
 func total[N number](get func(totals) N) reading {
 	return one(func(s *snapshot) N { return get(s.totals()) })
 }
@@ -96,7 +97,7 @@ var (
 		labels: []string{"vhost", "exchange", "type"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name == "" },
 		values: func(x *exchange) []string { return append(exchanges.values(x), x.Type) },
 	}
-	// vhosts lists the default exchanges: each vhost has one.
+	// vhosts finds the vhosts by listing the default exchanges, because each vhost has exactly one.
 	vhosts = objects[exchange]{
 		labels: []string{"vhost"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name != "" },
 		values: func(x *exchange) []string { return []string{label(x.Vhost)} },
@@ -107,7 +108,7 @@ var (
 	countedQueues = queues.without(func(q *queue) bool { return q.Stale })
 )
 
-// each reads one series per object. Their aggregate is the sum.
+// each returns a reading with one series per object. The aggregate is the sum of the series.
 func each[T any, N number](of objects[T], get func(*T) N) reading {
 	return labelled(func(s *snapshot, add addSeries) {
 		list := of.list(s)
@@ -134,7 +135,7 @@ func (r reading) withTotal(get func(totals) uint64) reading {
 	return r
 }
 
-// count reads the number of objects that match.
+// count returns a reading of the number of objects that match.
 func count[T any](of objects[T], match func(*T) bool) reading {
 	return one(each(of, func(object *T) float64 { return boolean(match(object)) }).aggregate)
 }

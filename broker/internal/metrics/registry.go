@@ -17,8 +17,8 @@ import (
 const maxQueueSeries = 1000
 
 // Registry holds the broker's Prometheus registry and the metrics that other components update
-// directly. It is created before the HTTP server, since the log is opened first. It is safe for
-// concurrent use.
+// directly. It is created before the HTTP server, because the log reports to it and is opened first.
+// It is safe for concurrent use.
 type Registry struct {
 	registry *prometheus.Registry
 
@@ -50,8 +50,8 @@ func NewRegistry() *Registry {
 	return m
 }
 
-// ObserveFsync records the bytes of a log write and the duration of its fsync; 0 means no fsync. It
-// does not allocate. Pass it as log.Options.Observe.
+// ObserveFsync records the bytes of a log write and the duration of its fsync. A duration of 0 means
+// no fsync. ObserveFsync does not allocate. Pass it as log.Options.Observe.
 func (m *Registry) ObserveFsync(took time.Duration, bytes int) {
 	if took > 0 {
 		m.fsyncs.Add(1)

@@ -27,8 +27,8 @@ var table = []family{
 		{gauge, "disk_free_bytes", "disk_space_available_bytes", "Free space on the data directory's file system.", one(func(s *snapshot) int64 { return s.node().DiskFree })},
 	}},
 	{standard, "node_metrics", []metric{
-		{gauge, "", "process_max_fds", "Files and sockets that can be open.", one(func(s *snapshot) int { return s.node().FilesTotal })},
-		{gauge, "", "process_max_tcp_sockets", "Connections that clients can have.", one(func(s *snapshot) int { return s.node().SocketsTotal })},
+		{gauge, "", "process_max_fds", "Limit on open files and sockets.", one(func(s *snapshot) int { return s.node().FilesTotal })},
+		{gauge, "", "process_max_tcp_sockets", "Limit on client connections.", one(func(s *snapshot) int { return s.node().SocketsTotal })},
 		{gauge, "memory_limit_bytes", "resident_memory_limit_bytes", "Memory use at which publishers are blocked.", one(func(s *snapshot) int64 { return s.node().MemoryLimit })},
 		{gauge, "disk_free_limit_bytes", "disk_space_available_limit_bytes", "Free disk space below which publishers are blocked.", one(func(s *snapshot) int64 { return s.node().DiskFreeLimit })},
 		{gauge, "", "erlang_uptime_seconds", "Time since the broker's start.", one(func(s *snapshot) float64 { return time.Since(s.node().Started).Seconds() })},
@@ -105,7 +105,7 @@ var table = []family{
 		{gauge, "memory_alarm", "alarms_memory_used_watermark", "1 while publishers are blocked for memory.", one(func(s *snapshot) float64 { return boolean(s.node().MemoryAlarm) })},
 		{gauge, "disk_alarm", "alarms_free_disk_space_watermark", "1 while publishers are blocked for disk space.", one(func(s *snapshot) float64 { return boolean(s.node().DiskAlarm) })},
 		{gauge, "", "alarms_file_descriptor_limit", "Always 0: connections are refused before file descriptors run out.", one(func(*snapshot) int { return 0 })},
-		{gauge, "", "unreachable_cluster_peers_count", "Brokers that this one doesn't reach.", count(brokers, func(b *httpapi.Broker) bool { return !b.Running })},
+		{gauge, "", "unreachable_cluster_peers_count", "Brokers that this broker can't reach.", count(brokers, func(b *httpapi.Broker) bool { return !b.Running })},
 	}},
 	{perProtocol, "", []metric{
 		{gauge, "", "global_consumers", "Consumers.", total(func(t totals) int { return t.Consumers })},
@@ -139,7 +139,7 @@ var table = []family{
 		{gauge, "", "memory_other_system_bytes", "Memory used.", one(func(s *snapshot) int64 { return s.node().MemoryUsed })},
 	}},
 	{erlang, "", []metric{
-		{gauge, "", "dist_node_state", "3 while this broker reaches the other one, else 1.", labelled(linkStates, "peer")},
+		{gauge, "", "dist_node_state", "3 while this broker can reach the peer, otherwise 1.", labelled(linkStates, "peer")},
 	}},
 	{identity, "", []metric{
 		{gauge, "", "identity_info", "Always 1. The labels name the broker and the cluster.", labelled(func(s *snapshot, add addSeries) {

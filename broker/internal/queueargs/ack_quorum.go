@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// AckQuorumKey names the argument of a queue, and the header of a publish, that says how many
-// copies have to be on disk before a publish is confirmed.
+// AckQuorumKey is the name of both a queue argument and a publish header. Each says how many copies
+// have to be on disk before a publish is confirmed.
 const AckQuorumKey = "x-ack-quorum"
 
 // AckQuorums translates ack quorums into quorums of package replicate, in a cluster where each
@@ -23,7 +23,7 @@ type AckQuorums struct {
 // NewAckQuorums takes the number of copies and the configured default, where "" means the majority.
 func NewAckQuorums(copies int, defaultValue string) AckQuorums {
 	k := AckQuorums{copies: copies}
-	k.defaultValue = k.parse(defaultValue) // "" is the zero value: replicate.QuorumMajority.
+	k.defaultValue = k.parse(defaultValue) // "" gives the zero value, which is replicate.QuorumMajority.
 	return k
 }
 
@@ -46,8 +46,8 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 // beforeCommit reports whether a publish may be confirmed at q before it is committed.
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
-// ofCopies returns the quorum of n copies. It keeps the number even if it equals the majority,
-// because groups have different majorities while the number of copies changes.
+// ofCopies returns the quorum of n copies. Even if n equals the majority, it returns n instead of
+// QuorumMajority, because groups have different majorities while the number of copies changes.
 func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	if k.copies == 1 {
 		return replicate.QuorumMajority
@@ -73,8 +73,8 @@ func (k AckQuorums) parse(s string) replicate.Quorum {
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil || n > k.copies {
-		// The queue was declared when the groups had more copies. All is the strongest
-		// quorum that is left.
+		// The queue was declared when the groups had more copies. QuorumAll is the strongest quorum
+		// that is still possible.
 		return replicate.QuorumAll
 	}
 	return k.ofCopies(n)
@@ -87,7 +87,8 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	}
 	quorum := k.parse(q.AckQuorum)
 	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
-		// Whether the queue rejects a publish is known only when its entry is applied.
+		// Whether the queue rejects a publish is known only when the publish's entry is applied, so
+		// the confirm must wait for the commit.
 		return replicate.QuorumMajority
 	}
 	return quorum
@@ -104,9 +105,9 @@ func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 // ForPublish returns the quorum at which a publish is confirmed: the stronger of the queue's quorum
 // and the header's.
 //
-// A header quorum that is stronger but still below the majority is raised to the majority.
-// Elections search for confirmed entries based on queue quorums only (metadata.SmallestQuorum), and
-// know nothing of headers.
+// A header quorum that is stronger than the queue's but still below the majority is raised to the
+// majority. The reason is that elections know nothing of headers: they search for confirmed entries
+// based on queue quorums only (metadata.SmallestQuorum).
 func (k AckQuorums) ForPublish(queue, header replicate.Quorum) replicate.Quorum {
 	q := k.Stronger(queue, header)
 	if q != queue && k.beforeCommit(q) {

@@ -25,7 +25,7 @@
 //  1. amqpserver calls ParseHeaders. An invalid header closes the channel with 406.
 //  2. AckQuorums.ForPublish combines the queues' quorum with the header's quorum.
 //  3. PublishOptions.AppendProducerSequence and AppendPublish write the op that enqueues the
-//     message. Its body follows.
+//     message. The message's body follows the op.
 //
 // These steps run for each message, and allocate nothing unless there is an error.
 package queueargs

@@ -32,8 +32,8 @@ type PublishOptions struct {
 // ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
 // an error with the code 406. ParseHeaders allocates only for an error.
 //
-// An idempotent producer's publish is confirmed at a majority or more: whether its sequence
-// number is too old to be accepted is known only when it is committed.
+// An idempotent producer's publish is confirmed at a majority or more. Its sequence number may be
+// too old to be accepted, and that is known only when the publish is committed.
 func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOptions, err error) {
 	o.MinQuorum = replicate.QuorumLeader
 	if properties.Flags()&amqp.FlagHeaders == 0 {
@@ -71,8 +71,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	return o, err
 }
 
-// firstField returns found if it is set, otherwise next. If a header is repeated, the first one
-// wins.
+// firstField returns the field "found" if it is set, and otherwise the field "next". So if a header
+// is repeated, its first occurrence wins.
 func firstField(found, next amqp.RawField) amqp.RawField {
 	if found.Type != 0 {
 		return found
@@ -99,8 +99,8 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 	return name, uint64(n), nil
 }
 
-// AppendProducerSequence appends the op that makes the enqueue after it idempotent. It appends
-// nothing for a publish without a producer. user is "" before format level 1.
+// AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
+// nothing for a publish without a producer. The argument "user" is empty below format level 1.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
 	if o.Sequence == 0 {
 		return ops

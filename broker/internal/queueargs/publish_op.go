@@ -26,7 +26,7 @@ func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProper
 	}
 	if properties.Flags()&amqp.FlagExpiration != 0 {
 		if text, ok := properties.Expiration(); ok {
-			// amqpserver has refused publishes with an invalid expiration.
+			// The error can be ignored: amqpserver has already refused publishes with an invalid expiration.
 			if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 				return queue.AppendEnqueueExpiring(ops, time.Duration(n)*time.Millisecond, queues, size)
 			}

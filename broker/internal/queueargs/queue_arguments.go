@@ -40,8 +40,8 @@ func Settings(q *topology.Queue) queue.Settings {
 	return s
 }
 
-// lifetime converts milliseconds to a duration of at most a century. As in RabbitMQ, a policy may
-// give any number.
+// lifetime converts milliseconds to a duration of at most a century. The cap is needed because a
+// policy may give any number, as in RabbitMQ.
 func lifetime(ms int64) time.Duration {
 	const century = 100 * 365 * 24 * time.Hour
 	return time.Duration(min(ms, century.Milliseconds())) * time.Millisecond
@@ -62,8 +62,8 @@ func LeaderLocator(q *topology.Queue) any {
 }
 
 // DeadLetterExchange returns the exchange that q's dead letters are published to, and their
-// routing key. keyed is false if they keep the routing key that they have. ok is false if q
-// has no dead-letter exchange.
+// routing key. The result "keyed" is false if the dead letters keep their own routing keys. ok is
+// false if q has no dead-letter exchange.
 func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool) {
 	exchange, ok = q.Argument("x-dead-letter-exchange").(string)
 	key, keyed = q.Argument("x-dead-letter-routing-key").(string)

@@ -5,7 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// The headers by which a publisher names further routing keys (sender-selected distribution).
+// A publisher uses these headers to add routing keys to a message (sender-selected distribution).
 // Consumers don't see BCC.
 const (
 	CC  = "CC"
@@ -13,7 +13,7 @@ const (
 )
 
 // TakeKeys removes BCC from the headers of a publish. It returns the keys of CC and BCC
-// together, and the BCC keys separately. The error is as for MoreKeys.
+// together, and the BCC keys separately. It returns the same errors as MoreKeys.
 func TakeKeys(headers amqp.Table) (more, bcc []string, err error) {
 	if more, err = MoreKeys(headers, CC); err != nil {
 		return nil, nil, err

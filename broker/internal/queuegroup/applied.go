@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// appliedIndex is the index of the last entry that was applied here, for other goroutines
-// to wait for.
+// appliedIndex is the index of the last entry that was applied here. Other goroutines can wait for
+// it to reach a given value.
 type appliedIndex struct {
 	index   atomic.Uint64
 	waiters atomic.Int64
@@ -40,8 +40,8 @@ func (a *appliedIndex) wake() {
 	a.changed.L.Unlock()
 }
 
-// applyTimeout is how long a mirror may take to apply the entry of a message that its leader has
-// delivered. A round trip is enough; a mirror that needs longer is in trouble.
+// applyTimeout is how long a mirror may take to apply a message's entry after the leader has
+// delivered the message. A round trip is enough; a mirror that needs longer is in trouble.
 const applyTimeout = 5 * time.Second
 
 var errLagging = errors.New("broker: the mirror has not caught up")

@@ -66,13 +66,15 @@ func (g *Group) releaseBodies() {
 }
 
 // maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a copy of
-// the group. Up to this size, sending the bodies is cheaper than sending each entry and commit to
-// that copy at once: see replicate's lazy appends.
+// the group. If the bodies are not sent, that broker reads them from its copy, so the copy must get
+// each entry and commit at once (see lazy appends in package replicate). Up to this size, sending
+// the bodies is cheaper.
 const maxInlineToCopy = 16 << 10
 
-// inlineBodies returns the bodies of deliveries if the receiving broker has no copy of the group,
-// or if the bodies are small. It takes only bodies that are in memory, up to gateway.MaxInlineBytes,
-// and only if the link has room. The receiver fetches the rest, or reads them from its copy.
+// inlineBodies returns the bodies to send along with deliveries. It returns them only if the
+// receiving broker has no copy of the group, or if the bodies are small. It takes only bodies that
+// are in memory, up to gateway.MaxInlineBytes, and only if the link has room. The receiver fetches
+// the rest, or reads them from its copy.
 func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
 	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries)) {
 		return nil

@@ -48,7 +48,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 				t.Fatal("nothing was delivered, want one delivery")
 			}
 			if body, along := b1.TakeBody(ref); along != c.along || along && len(body) != int(ref.Size) {
-				t.Errorf("a body of %d bytes was included: %v, want %v", len(body), along, c.along)
+				t.Errorf("the delivery carried %d bytes of body; body included = %v, want %v", len(body), along, c.along)
 			}
 			if mirrors.told != c.tells {
 				t.Errorf("the copy was told of the commit: %v, want %v", mirrors.told, c.tells)

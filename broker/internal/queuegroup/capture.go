@@ -14,9 +14,9 @@ import (
 // ErrCapturing is returned while another capture of the group is open.
 var ErrCapturing = errors.New("broker: another backup is under way")
 
-// holds keeps the entries that a capture refers to, even after their messages are consumed. So a
-// capture is a consistent snapshot, and needs no more space than the entries that were live when it
-// began. Entries are released as the capture advances.
+// holds keeps the entries that a capture (see Capture) refers to, even after their messages are
+// consumed. So a capture is a consistent snapshot, and needs no more space than the entries that
+// were live when it began. Entries are released as the capture's reader advances.
 type holds struct {
 	mu sync.Mutex
 	// owner is nil while there is no capture.
@@ -49,14 +49,15 @@ func (h *holds) releasable(indexes []uint64) []uint64 {
 	return slices.DeleteFunc(indexes, h.postponed)
 }
 
-// postpone reports whether a dead entry is held. If so, it records the entry for later release.
+// postpone reports whether a capture holds an entry that has no live message any more. If so, it
+// records the entry for later release.
 func (h *holds) postpone(index uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.owner != nil && h.postponed(index)
 }
 
-// postponed is postpone without locking. REQUIRES: mu held, there is a capture.
+// postponed is like postpone, but does not lock. REQUIRES: mu is held, and a capture is open.
 func (h *holds) postponed(index uint64) bool {
 	if index < h.from || index > h.to {
 		return false
@@ -65,8 +66,8 @@ func (h *holds) postponed(index uint64) bool {
 	return true
 }
 
-// advance stops holding the entries below from, in whole chunks, and returns the entries to
-// release.
+// advance stops holding the entries below the index "from", in whole chunks, and returns the entries
+// to release.
 func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -137,8 +138,8 @@ func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*
 	return c, nil
 }
 
-// Read returns an entry's payload, which is valid until the next call. Entries before it can't be
-// read any more.
+// Read returns an entry's payload, which is valid until the next call. After the call, entries with
+// lower indexes can no longer be read.
 func (c *Capture) Read(index uint64) ([]byte, error) {
 	c.release(c.group.holds.advance(c, index))
 	if payload, ok := c.group.Bodies.Recent(index); ok {

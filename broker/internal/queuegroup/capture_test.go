@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// capture captures the group while its rounds keep running.
+// capture calls Group.Capture, and runs the group's rounds until that call returns.
 func (u *leaderUnderTest) capture() (c *Capture, err error) {
 	u.t.Helper()
 	done := make(chan struct{})
@@ -29,8 +29,8 @@ func (u *leaderUnderTest) capture() (c *Capture, err error) {
 	}
 }
 
-// A message that is consumed during a capture stays readable until the capture has passed it. Then
-// its entry is released.
+// A message that is consumed during a capture stays readable until the capture has read past it.
+// Then the message's entry is released.
 func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	const messages = 3 * holdChunk

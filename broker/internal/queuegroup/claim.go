@@ -14,7 +14,7 @@ import (
 // call its methods. They fail with raftgroup.ErrNotLeader if another broker leads, with
 // raftgroup.ErrStopping, or with context.Cause(ctx).
 
-// Browse returns up to limit messages of a queue, starting at id from. It changes nothing.
+// Browse returns up to limit messages of a queue, starting at the id "from". It changes nothing.
 func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, limit int) (list []queue.Browsed, err error) {
 	err = g.leading(ctx, false, func() {
 		g.dispatcher.Browse(q, from, func(m queue.Browsed) bool {
@@ -38,15 +38,16 @@ func (g *Group) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID
 	return last, err
 }
 
-// Claim confirms leadership, and then reserves and returns the ready messages in ranges. They are
-// not delivered until Unclaim is called with the returned term; the caller may settle them instead.
+// Claim confirms leadership, and then reserves and returns the ready messages within the given
+// ranges. They are not delivered until Unclaim is called with the returned term. The caller may
+// settle them instead of calling Unclaim.
 func (g *Group) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = g.leading(ctx, true, func() { claimed, term = g.dispatcher.Claim(q, ranges), g.loop.Term() })
 	return claimed, term, err
 }
 
-// Unclaim makes claimed messages ready again. It does nothing if the term has changed, since that
-// ends all claims.
+// Unclaim makes claimed messages ready again. It does nothing if the term has changed, because a
+// change of term ends all claims.
 func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	g.loop.Call(func() {
 		if g.dispatcher != nil && g.loop.Term() == term {
@@ -59,11 +60,12 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 const leaderCheckInterval = 50 * time.Millisecond
 
 // leading runs f on the loop if this broker leads, once the gateways have reported their unacked
-// messages. If confirm is set, it confirms leadership first. If it returns an error, f has not run.
+// messages. If the argument "confirm" is true, leading first confirms this broker's leadership. If
+// leading returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term at the call; owned by the loop
-	var answered atomic.Bool // also set when the caller gives up, so that f leaks no claim
+	var answered atomic.Bool // also set when the caller gives up, so that f can't claim messages later
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {
 			return
@@ -110,7 +112,7 @@ func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 		select {
 		case err := <-done:
 			return err
-		case <-check.C: // A leader that steps down drops its pending callbacks.
+		case <-check.C: // Poll, because a leader that steps down drops its pending callbacks.
 			if !call(func() { stillLeads() }) && answered.CompareAndSwap(false, true) {
 				return raftgroup.ErrStopping
 			}

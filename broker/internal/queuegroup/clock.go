@@ -4,18 +4,18 @@ import "time"
 
 // clock is a group's time, by which its messages expire. The leader writes it into each entry.
 //
-// The time advances from the last entry by the leader's monotonic clock. So a message ages by
-// elapsed time, even if the brokers' wall clocks differ. Each mirror sets its clock from the
-// leader's entries, to be ready to take over.
+// The leader takes the time of the last entry, and adds the time elapsed on its monotonic clock. So
+// a message ages by elapsed time, even if the brokers' wall clocks differ. Each mirror sets its
+// clock from the leader's entries, to be ready to take over.
 //
 // A broker that has just started doesn't know the age of the last entry until it applies a new one.
-// It becomes the leader before then only if no other broker leads, usually because all were stopped.
-// In that case it takes the time from its wall clock, but never sets the group's time back.
+// It can become the leader before that only if no other broker leads, usually because all were
+// stopped. It then takes the time from its wall clock, but never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
-	// ahead is the group's time minus the time elapsed since started, in ns. It is valid if known is
-	// set.
+	// ahead is the group's time minus the time elapsed since c.started, in ns. It is valid if c.known
+	// is true.
 	ahead int64
 	known bool
 }
@@ -26,8 +26,8 @@ func newClock(wall, monotonic func() time.Time) clock {
 
 func (c *clock) sinceStart() int64 { return int64(c.monotonic().Sub(c.started)) }
 
-// now returns the group's time on the leader, in Unix nanoseconds. last is the time of the last
-// entry.
+// now returns the group's time on the leader, in Unix nanoseconds. The argument is the time of the
+// last entry.
 func (c *clock) now(last int64) int64 {
 	if !c.known {
 		c.set(max(last, c.wall().UnixNano()))
@@ -44,7 +44,7 @@ func (c *clock) set(now int64) {
 }
 
 // setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
-// therefore fresh. Raft's own entries have no time.
+// therefore fresh. It skips raft's own entries, which carry no time.
 func (g *Group) setClock(index uint64, payload []byte) {
 	if len(payload) == 0 || g.dispatcher != nil || g.config.Cluster == nil {
 		return

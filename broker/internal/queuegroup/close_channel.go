@@ -9,8 +9,8 @@ import (
 )
 
 // To find the messages of a closed channel, the dispatcher walks all unacked messages of their
-// queues. One walk serves any number of channels, so consecutive closes are handled together. This
-// happens at the end of the round, or before the next request that could observe those channels.
+// queues. One walk serves any number of channels, so consecutive closes are handled together. The
+// walk happens at the end of the round, or before the next request that could observe those channels.
 
 // closingChannel is a channel that waits for finishClosing.
 type closingChannel struct {
@@ -19,7 +19,7 @@ type closingChannel struct {
 	gone []*consumer // set by removeChannels
 }
 
-// closeChannel makes the next finishClosing close a channel and call done.
+// closeChannel schedules a close: the next call of finishClosing closes the channel and calls done.
 func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
 	g.closing = append(g.closing, closingChannel{id: channel, done: done})
 }
@@ -34,8 +34,8 @@ func (g *Group) finishClosing() {
 }
 
 // Release removes the channels and consumers of a gateway whose broker is gone. A single entry
-// requeues their messages and removes the session from the log. So if another consumer gets one of
-// the messages, every later leader knows that the session was dropped.
+// requeues their messages and removes the gateway's session from the log. So if another consumer gets
+// one of the messages, every later leader knows that the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {
@@ -44,7 +44,7 @@ func (g *Group) Release(from *gateway.Session) {
 	closed, requeued := g.removeChannels()
 	g.unlogSession(from)
 	g.requeue(requeued...)
-	if len(g.ownOps) > 0 { // requeue had nothing to propose.
+	if len(g.ownOps) > 0 { // Ops are left only if g.requeue had nothing to propose.
 		g.proposeOwn()
 	}
 	g.channelsGone(closed)
@@ -75,7 +75,7 @@ func (g *Group) removeChannels() (closed []closingChannel, requeued []queue.Chan
 }
 
 // channelsGone calls consumerGone once for each queue that lost consumers, and calls each channel's
-// done. The channel that had a queue's last consumer waits for consumerGone.
+// callback "done". If a channel had a queue's last consumer, its callback waits for consumerGone.
 func (g *Group) channelsGone(closed []closingChannel) {
 	last := make(map[entry.QueueID]*consumer)
 	for _, ch := range closed {

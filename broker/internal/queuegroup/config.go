@@ -55,8 +55,8 @@ type Metadata interface {
 	View(f func(*topology.State))
 	// TakeLead is called when this broker begins to lead the group, before it serves gateways.
 	TakeLead(*Group)
-	// LastConsumerGone must call the callback: after the deletion for an auto-delete queue, otherwise
-	// at once.
+	// LastConsumerGone must call the callback. For an auto-delete queue it does so after deleting the
+	// queue, and for any other queue at once.
 	LastConsumerGone(q entry.QueueID, then func())
 	// Expired is called after the group has deleted an unused queue.
 	Expired(entry.QueueID)
@@ -64,7 +64,7 @@ type Metadata interface {
 	Deleted(entry.QueueID)
 }
 
-// DeadLetterWorker is deadletter.Worker.
+// DeadLetterWorker dead-letters messages. deadletter.Worker implements it.
 type DeadLetterWorker interface {
 	// Take must not block.
 	Take(*deadletter.Job)

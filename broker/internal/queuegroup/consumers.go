@@ -17,8 +17,8 @@ type sessionChannels struct {
 	gateway *gateway.Session
 	pending []queue.Delivery // sent at the end of the round
 	open    map[queue.ChannelID]struct{}
-	// resuming holds the gateway's report for each channel that was open when the resume began. It is
-	// nil unless the session is resuming.
+	// resuming holds the gateway's report for each channel that was open when the session began to
+	// resume. The map is nil unless the session is resuming.
 	resuming map[queue.ChannelID]*resumingChannel
 }
 
@@ -44,8 +44,9 @@ type consumer struct {
 	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
-	// A detached consumer gets no deliveries. It is kept while it has unwritten messages, or while it
-	// is expelled and its connection has not detached it yet.
+	// A detached consumer gets no deliveries. An expelled consumer was detached by the leader because
+	// its queue moves to another group (see Group.expel). A detached consumer's record is kept while it
+	// has unwritten messages, or while it is expelled and its connection has not detached it yet.
 	detached, expelled bool
 }
 
@@ -95,9 +96,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// attach adds a consumer. held lists the messages that it got from an earlier leader. inFlight is
-// the number of its deliveries not yet written to its socket. For a no-ack consumer, unwritten
-// holds the unwritten messages that this leader already knows of.
+// attach adds a consumer. The argument "held" lists the messages that the consumer got from an
+// earlier leader. inFlight is the number of its deliveries not yet written to its socket. For a
+// no-ack consumer, "unwritten" holds the unwritten messages that this leader already knows of.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -125,8 +126,8 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	return nil
 }
 
-// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer,
-// written lists those messages, and its gateway settles them.
+// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer, the
+// argument "written" lists those messages, and the consumer's gateway settles them.
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]
@@ -144,8 +145,8 @@ func (g *Group) forget(c *consumer) {
 	}
 }
 
-// detach removes a consumer (basic.cancel). It gets no delivery after done is called. Its unacked
-// messages stay with its channel.
+// detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback "done"
+// is called. Its unacked messages stay with its channel.
 func (g *Group) detach(id queue.ConsumerID, done func()) {
 	c := g.consumers.byID[id]
 	if c == nil || c.detached {

@@ -10,7 +10,8 @@ import (
 
 // Counters holds counts since the broker's start, summed over all groups that it leads.
 type Counters struct {
-	// Duplicates and TooOld count the publishes of producers (x-producer) that were not enqueued.
+	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not
+	// enqueued.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
 	// Totals cover all queues, whichever broker leads them.
@@ -24,7 +25,7 @@ func (g *Group) countAcked(s *gateway.Settlement) {
 	}
 }
 
-// countDuplicates counts the publishes of producers that were not enqueued.
+// countDuplicates counts the publishes that were not enqueued because they were duplicates or too old.
 func (g *Group) countDuplicates(fx *queue.Effects) {
 	if g.dispatcher == nil || fx.Duplicates == 0 && len(fx.TooOld) == 0 {
 		return
@@ -95,7 +96,7 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	return c
 }
 
-// CountSinceLead is Count without the totals of the queue's former leaders.
+// CountSinceLead is like Count, but leaves out the totals of the queue's former leaders.
 func (g *Group) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
 	c, inherited := g.Count(q), g.inherited[q]
 	c.Published -= inherited.published

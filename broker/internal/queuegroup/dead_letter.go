@@ -16,8 +16,8 @@ import (
 // A group's leader logs the deaths of messages, hands the messages to the dead-letter worker
 // (package deadletter), and remembers them until they are out of their queue.
 
-// maxStartedDeaths is a soft limit on the dead messages of a queue that are logged and handed to
-// the worker. Each costs 36 bytes on every copy. The rest wait at the leader, as ranges.
+// maxStartedDeaths is a soft limit on how many dead messages of a queue are logged and handed to the
+// worker at a time. Each costs 36 bytes on every copy. The rest wait at the leader, as id ranges.
 const maxStartedDeaths = 1 << 16
 
 // deadLettering is the leader's record of dead messages.
@@ -31,10 +31,11 @@ type deadLetterJobs struct {
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
-	// stream and last are the stream and the highest sequence of the queue's deaths: see queue.Death.
+	// stream identifies the stream in which the queue's deaths are numbered, and last is the highest
+	// sequence number in it: see queue.Death.
 	stream, last uint64
-	// settled is the sequence up to which all dead messages have left the queue. It stops rising once
-	// stuck is set, which means that the worker had to leave a message for the next leader.
+	// settled is the sequence number up to which all dead messages have left the queue. It stops
+	// rising once stuck is true. That happens when the worker has to leave a message for the next leader.
 	settled uint64
 	stuck   bool
 }
@@ -67,7 +68,7 @@ type deadLetterJob struct {
 	// finish is set once the worker is done. It replies to the gateway that rejected the messages.
 	// The jobs of a queue finish in order.
 	finish func()
-	after  []func() // called after finish
+	after  []func() // called after the callback "finish"
 }
 
 func (j *deadLetterJob) runAfter() {
@@ -98,8 +99,9 @@ func (g *Group) removeDead() {
 // reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
 // calls done afterwards, unless the loop ends first.
 //
-// A resuming gateway repeats the request. Messages that are already being dead-lettered, or were
-// since delivered to another channel, are skipped. done then waits for the jobs in progress.
+// A resuming gateway repeats the request. So reject skips messages that are already being
+// dead-lettered, or have since been delivered to another channel. If it skips all messages, it calls
+// done once the jobs in progress have finished.
 func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
 	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
 		g.deadLetter(q, queue.Rejected, channel, held, done)
@@ -171,7 +173,7 @@ func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, nu
 		l.last += entry.Count(j.Ranges)
 		j.last = l.last
 	case j.cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
-		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Otherwise the next leader might find room for the messages.
+		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Without this op, the next leader might find room for the messages.
 	}
 	return ops
 }
@@ -202,9 +204,9 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 // deadLettered finishes a job that the worker is done with.
 //
 // The worker may have left rejected messages in their queue. Below format level 2 a later leader
-// delivers them again. They are therefore marked as redelivered in the log before done removes them
-// from their channel. If that mark is not committed, the channel keeps them, and its gateway
-// asks the next leader.
+// delivers them again. They are therefore marked as redelivered in the log before the callback
+// "done" removes them from their channel. If that mark is not committed, the channel keeps them, and
+// its gateway repeats the rejection to the next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	finish := func() {
 		if j.Cancelled() {
@@ -241,7 +243,7 @@ func (g *Group) hasRemaining(j *deadLetterJob) bool {
 }
 
 // finishDeadLettering finishes a queue's completed jobs, in order. The order matters because a
-// repeated request waits for the last job, although its messages may be in an earlier one.
+// repeated rejection waits only for the last job, although its messages may be in an earlier job.
 func (g *Group) finishDeadLettering(q entry.QueueID) {
 	l := g.deadLettering.queues[q]
 	for len(l.jobs) > 0 && l.jobs[0].finish != nil {

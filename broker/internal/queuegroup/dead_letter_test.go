@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// deadLetterLog is a dead-letter worker that does nothing.
+// deadLetterLog is a dead-letter worker that only records the jobs that it gets.
 type deadLetterLog struct{ taken []*deadletter.Job }
 
 func (l *deadLetterLog) Take(x *deadletter.Job) { l.taken = append(l.taken, x) }
@@ -86,7 +86,7 @@ func TestRepeatedRejectionWaitsForRedeliveredMark(t *testing.T) {
 }
 
 // Regression: a failed leader answered a rejection that it had neither dead-lettered nor logged.
-// The next leader would have delivered the message unmarked.
+// The next leader would have delivered the message without the redelivered mark.
 func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 	for name, ends := range map[string]func(*leaderUnderTest, *deadletter.Job){
 		"the loop ends before the job is done": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
@@ -168,7 +168,7 @@ func (u *leaderUnderTest) raiseFormatLevel(level uint64) {
 	u.broker.topology = s
 }
 
-// rejectEach rejects messages from the first peer, each in its own job.
+// rejectEach makes the first peer reject the given messages, each in its own job.
 func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 	p := u.peers[0]
 	for _, id := range ids {
@@ -177,7 +177,7 @@ func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 	}
 }
 
-// Release 0.2.0 can't read a logged death.
+// Deaths must not be logged below format level 2, because release 0.2.0 can't read a logged death.
 func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	u.config.DeadLetters = &deadLetterLog{}
@@ -193,6 +193,7 @@ func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 }
 
 // Target queues drop dead letters up to the settled sequence, even if the next leader publishes them.
+// So that sequence must not pass a dead message that is still in its queue.
 func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}

@@ -7,19 +7,20 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A client may ask to delete a queue only if it is empty, or only if it is unused. Both are
-// decided when the deletion is applied:
+// A client may ask to delete a queue only if it is empty, or only if it is unused. Both conditions
+// must hold when the deletion is applied:
 //
 //   - A message that is published meanwhile precedes the deletion in the log, so the deletion
 //     fails.
-//   - Consumers are only in the leader's memory. New consumers wait for the deletion's
-//     result.
+//   - Consumers exist only in the leader's memory, so the log can't order them. Instead, new
+//     consumers wait for the deletion's result.
 
 // deletions maps each queue with a pending deletion to the callbacks that wait for the result.
 type deletions map[entry.QueueID][]func()
 
 // deleteQueue proposes to delete a queue, or replies with the reason for a refusal. If messages of the
-// queue are being dead-lettered, the gateway must wait for them once and then ask again.
+// queue are being dead-lettered, it refuses the first request. The gateway must then wait for the
+// dead letters and ask again.
 func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
@@ -43,7 +44,7 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gatew
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
 		_, there := g.state.Queue(q)
 		switch {
-		case !isCommitted(o): // The next leader may commit it, and the gateway asks that leader.
+		case !isCommitted(o): // No reply: the next leader may commit the deletion, and the gateway asks that leader.
 		case ifEmpty && there:
 			reply(gateway.NewReply(gateway.ErrNotEmpty))
 		default:

@@ -70,8 +70,8 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 	}
 }
 
-// A deposed leader leaves a deletion and a waiting consumer to the next leader, which receives the
-// consumer first.
+// A deposed leader leaves a deletion and a waiting consumer to the next leader. That leader receives
+// the consumer before the deletion.
 func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
@@ -102,8 +102,8 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	}
 }
 
-// Regression: a new leader acted before other brokers had reported their clients. It deleted their
-// queue as unused, and a purge removed their unacked messages.
+// Regression: a new leader acted before other brokers had reported their clients. It deleted a queue
+// of those clients as unused, and a purge removed their unacked messages.
 func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, 1})

@@ -12,9 +12,9 @@ func (g *Group) dispatch() {
 	g.dispatcher.DispatchPending(g.deliver)
 }
 
-// activate notifies a gateway that its consumer has become the queue's single active consumer,
-// before any delivery. To keep the queue's order, the consumer waits until its predecessor's
-// messages are requeued.
+// activate notifies a gateway that its consumer has become the queue's single active consumer. The
+// notice precedes any delivery. To keep the queue's order, the consumer waits until its
+// predecessor's messages are requeued.
 func (g *Group) activate(id queue.ConsumerID) {
 	if len(g.ownOps) > 0 {
 		g.proposeOwn()
@@ -29,8 +29,8 @@ func (g *Group) activate(id queue.ConsumerID) {
 	g.consumers.byID[id].session.gateway.Send(g.attachReply(id, nil))
 }
 
-// attachReply returns a reply with a consumer's rank. The gateway keeps it for the next leader, so
-// that the single active consumer survives a change of leader.
+// attachReply returns a reply with a consumer's rank. The gateway keeps the rank for the next leader,
+// so that the same consumer stays the single active one after a change of leader.
 func (g *Group) attachReply(id queue.ConsumerID, err error) *gateway.Message {
 	return gateway.NewAttachReply(id, g.dispatcher.Precedence(id), err)
 }

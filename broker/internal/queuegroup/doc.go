@@ -8,10 +8,10 @@
 //
 // # Neighbours
 //
-//	raftgroup   Loop appends to the log: it batches submissions into entries and calls the
-//	            Group, its StateMachine, with the committed entries
-//	gateway     Server receives the requests of all brokers' gateways, and
-//	            calls the Group, its Handler
+//	raftgroup   Loop appends to the log: it batches submissions into entries, and passes the
+//	            committed entries to its StateMachine, which is the Group
+//	gateway     Server receives the requests of all brokers' gateways, and passes them to
+//	            its Handler, which is the Group
 //	queue       Machine is the replicated state; Dispatcher decides, on the leader, which
 //	            consumer gets the next message
 //	deadletter  Worker publishes dead messages to their dead-letter exchange

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// fewCopies is a Consensus that commits but never confirms, as when one of four copies is being
-// replaced and another is down.
+// fewCopies is a Consensus that commits entries but never confirms them at an ack quorum. This
+// happens, for example, when one of four copies is being replaced and another is down.
 type fewCopies struct{ raftgroup.Consensus }
 
 func (fewCopies) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }

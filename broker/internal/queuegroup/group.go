@@ -42,9 +42,9 @@ type Group struct {
 	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
 	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering
-	// receivers have deliveries that are sent at the end of the round.
+	// receivers lists the sessions with deliveries to send at the end of the round.
 	receivers []*sessionChannels
-	// ownOps are ops of the group itself, for the next entry.
+	// ownOps holds the ops that the group itself will propose in the next entry.
 	ownOps []byte
 }
 

@@ -39,7 +39,7 @@ func (*fakeBroker) TakeLead(*Group)                                 {}
 func (*fakeBroker) Expired(entry.QueueID)                           {}
 func (*fakeBroker) Deleted(entry.QueueID)                           {}
 
-// link is a gateway.Remote that always has room, and passes each message to the function.
+// link is a function that acts as a gateway.Remote. It always has room, and is called with each message.
 type link func(*gateway.Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
@@ -73,7 +73,7 @@ type peerUnderTest struct {
 	name   string
 	holder queue.ChannelID
 	to     gateway.Receiver
-	// deaf drops the messages to the peer, and mute drops the messages from it.
+	// If deaf is set, messages to the peer are dropped. If mute is set, messages from it are dropped.
 	deaf, mute bool
 	got        []string
 	cancels    int
@@ -152,7 +152,7 @@ func (p *peerUnderTest) ask() {
 	})
 }
 
-// settle acks messages, or requeues them.
+// settle acks messages, or requeues them if the argument "back" is true.
 func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	var ranges []entry.Range
 	for _, id := range ids {
@@ -167,7 +167,7 @@ func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	p.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
 }
 
-// expect checks the deliveries since the last call.
+// expect checks the ids delivered since the last call. The suffix "r" marks a redelivery.
 func (p *peerUnderTest) expect(want string) {
 	p.leader.t.Helper()
 	p.leader.run()
@@ -227,8 +227,8 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget makes the leader drop a peer and miss the acks or requeues that the callback settle sends.
-// The peer then sees the same state as with a new leader.
+// forget makes the leader drop a peer. The callback sends acks or requeues, and the leader misses
+// them. The peer is then in the same situation as after a change of leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()

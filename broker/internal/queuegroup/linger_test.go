@@ -22,8 +22,8 @@ func (c *countedOrder) Propose(payload []byte) (uint64, error) {
 	return c.Consensus.Propose(payload)
 }
 
-// With a commit delay, publishes wait for up to that long after the last entry. They don't wait if
-// there are many, or if a request depends on them.
+// With a commit delay, publishes wait until that delay has passed since the last entry. They don't
+// wait if there are many, or if a request depends on them.
 func TestCommitDelayBatchesPublishes(t *testing.T) {
 	const many = 64 // A batch of this size doesn't wait.
 	var wakes []time.Duration

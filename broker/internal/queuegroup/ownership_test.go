@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// Regression: a leader reassigned the deliveries of a paused broker, which still wrote them to its
-// clients when it woke up.
+// Regression: a leader reassigned the deliveries of a paused broker. When that broker woke up, it
+// still wrote the deliveries to its clients.
 func TestPausedBrokerLearnsOfReassignedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]

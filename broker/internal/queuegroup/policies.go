@@ -14,11 +14,11 @@ import (
 // metadata/policies.go finds the queues whose policy has changed. Later queue/policy.go applies the
 // new settings on every copy. docs/architecture.md lists all steps.
 
-// maxConfigured limits the queues that are checked in one call on the loop.
+// maxConfigured limits how many queues are checked in one call on the loop.
 const maxConfigured = 1000
 
-// ApplyPolicies proposes the settings that queues get from their arguments and current policies, if
-// the settings have changed and this broker leads the group. Safe from any goroutine.
+// ApplyPolicies computes the queues' settings from their arguments and current policies. If this
+// broker leads the group, it proposes the settings that have changed. Safe from any goroutine.
 func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 	for part := range slices.Chunk(queues, maxConfigured) {
 		g.loop.Call(func() {

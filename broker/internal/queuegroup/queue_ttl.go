@@ -110,9 +110,9 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 
 // deleteUnused proposes to delete expired queues. As in RabbitMQ, their messages are deleted too.
 //
-// The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So only a
-// leader deletes a queue, and a client that tries to use the queue meanwhile learns the real
-// outcome, even from another leader.
+// The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So it
+// takes effect only if the group commits it. A client that tries to use the queue meanwhile learns
+// the real outcome, even from another leader.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {
@@ -121,7 +121,7 @@ func (g *Group) deleteUnused() {
 		case g.dispatcher.Consumers(q.id) > 0:
 			q.lastUsed = now
 			g.ttl.checkAt(q, now.Add(q.unusedFor))
-		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering finishes first; a relocated queue expires in its new group.
+		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering must finish first; a relocated queue expires in its new group.
 			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			g.ttl.checkAt(q, expires)
@@ -139,8 +139,8 @@ func (g *Group) deleteUnused() {
 	}
 }
 
-// isCommitted reports whether a submission was committed. A publish timeout means that it was
-// committed, but on fewer copies than required.
+// isCommitted reports whether a submission was committed. A publish timeout means that the
+// submission was committed, but is on fewer copies than its ack quorum requires.
 func isCommitted(o raftgroup.Outcome) bool {
 	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: a cut-off leader reported a queue as missing, although the new leader had created it
-// and the client's broker knew it.
+// Regression: a cut-off leader reported a queue as missing, although the new leader had created the
+// queue and the client's broker knew of it.
 func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	consume := func(p *peerUnderTest) (answers *[]error) {
 		answers = new([]error)

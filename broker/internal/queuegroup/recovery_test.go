@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-// slowly simulates a slow link. It passes a peer's messages to the leader one at a time, and after
-// each message it runs the leader until it is idle.
+// slowly simulates a slow link. It passes a peer's messages to the leader one at a time. After each
+// message, it runs rounds until the leader is idle.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Remote.(link), true
 	var waiting []*gateway.Message
@@ -28,9 +28,9 @@ func (p *peerUnderTest) slowly() {
 	slow = false
 }
 
-// Regression: a leader was paused right after its own client had acked. On waking, its gateway
-// reported the consumer to the new leader, and then the ack. In between, the consumer got the
-// message again.
+// Regression: a leader was paused right after its own client had acked a message. When the broker
+// woke up, its gateway reported the consumer to the new leader, and then sent the ack. In between,
+// the consumer got the message again.
 func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -67,8 +67,9 @@ func TestMessagesWithResubmittedAcksAreNotDelivered(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// Regression: a message that a client had requeued went to a second client while the first one's
-// broker was away. When the broker came back, the message was requeued again and went to a third.
+// Regression: a message that a client had requeued went to a second client while the first client's
+// broker was away. When that broker came back, the message was requeued again and went to a third
+// client.
 func TestStaleRequeueSparesReassignedMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -87,7 +88,7 @@ func TestStaleRequeueSparesReassignedMessage(t *testing.T) {
 }
 
 // The leader has applied a requeue and redelivered the message to the same consumer. Then the link
-// breaks, and the gateway, which saw neither, repeats the requeue.
+// breaks. The gateway has seen neither the reply nor the redelivery, so it repeats the requeue.
 func TestRepeatedRequeueDoesNotStrandMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -104,8 +105,8 @@ func TestRepeatedRequeueDoesNotStrandMessage(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// The requeue of a message from basic.get is lost on a link. It is repeated, and the message
-// becomes ready.
+// A client requeues a message that it got with basic.get, and the requeue is lost on a link. The
+// gateway repeats the requeue, and the message becomes ready.
 func TestRequeueLostOnLinkIsRetried(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -138,7 +139,7 @@ func TestConsumerAttachedDuringLinkOutageIsServed(t *testing.T) {
 }
 
 // givenUp returns a leader that dropped b2 while b2's client held the given number of messages.
-// The callback between runs before the next term, and may give those messages to b1.
+// The callback runs before the next term begins, and may give those messages to b1.
 func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *leaderUnderTest, b1, b2 *peerUnderTest) {
 	u = newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, 1})
@@ -156,7 +157,8 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 }
 
 // Regression: a broker that had been paused was the first to report its messages to the next
-// leader. Other clients had since received and acked them, yet the broker delivered them again.
+// leader. Other clients had since received and acked these messages, yet the broker delivered them
+// again.
 func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
 		"the broker reports once": func(*leaderUnderTest, *peerUnderTest) {},
@@ -286,8 +288,8 @@ func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	b1.expect("1r 2r 3r")
 }
 
-// Regression: a dropped broker came back while its messages were being requeued. Its claim was
-// refused, and the messages were redelivered.
+// Regression: a dropped broker came back while its messages were being requeued. The leader refused
+// its claim to these messages, and redelivered them.
 func TestClaimSucceedsWhileRequeueIsPending(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}

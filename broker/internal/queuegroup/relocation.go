@@ -30,8 +30,8 @@ func (g *Group) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
 	reply(gateway.NewAdoptReply(ops, missing))
 }
 
-// expiries returns the messages' remaining times to live for MsgExpiries: milliseconds plus 1, or 0
-// for no expiry.
+// expiries returns the messages' remaining times to live, for the reply to MsgExpiries. Each value is
+// the time in milliseconds plus 1; 0 means no expiry.
 func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) {
 	now := g.time()
 	for _, r := range ranges {
@@ -47,7 +47,7 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 }
 
 // isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
-// it shows at least that the queue was about to be relocated.
+// a result of true means at least that the queue was about to be relocated.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -62,9 +62,9 @@ func (g *Group) isLeaving(c *consumer) bool {
 	return c.Priority != gateway.RelocationPriority && (departing || g.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is like attachOrResume, but if only the carrier blocks the consumer, it accepts the
-// consumer as expelled. The consumer's broker or connection has not followed the queue to its new
-// group yet.
+// attachOrFollow is like attachOrResume, with one exception. The carrier's exclusive use may block a
+// consumer whose broker or connection has not followed the queue to its new group yet. If only the
+// carrier blocks it, attachOrFollow accepts that consumer, but marks it as expelled (see expel).
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
@@ -90,8 +90,8 @@ func (g *Group) hasCarrier(q entry.QueueID) bool {
 	return false
 }
 
-// expel stops deliveries to all of a queue's consumers except the carrier. Their connections detach
-// them later.
+// expel stops deliveries to all of a queue's consumers except the carrier. The connections of these
+// consumers detach them later.
 func (g *Group) expel(q entry.QueueID) {
 	g.departing[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
@@ -102,7 +102,7 @@ func (g *Group) expel(q entry.QueueID) {
 	}
 }
 
-// expelled counts a queue's expelled consumers that their connections have not detached yet.
+// expelled counts a queue's expelled consumers that have not yet been detached by their connections.
 func (g *Group) expelled(q entry.QueueID) (n int) {
 	if _, departing := g.departing[q]; departing {
 		for _, c := range g.consumers.byID {

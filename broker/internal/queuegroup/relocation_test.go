@@ -11,8 +11,9 @@ func asCarrier(c *queue.Consumer) {
 	c.NoAck, c.Exclusive, c.Priority = true, true, gateway.RelocationPriority
 }
 
-// The carrier replaces a queue's consumers, whose connections may be slow to follow the queue. The
-// next leader learns of the carrier before it learns of those consumers.
+// The carrier is the consumer that takes a queue's messages to its new group. It replaces the queue's
+// consumers, whose connections may be slow to follow the queue. In this test, the next leader learns
+// of the carrier before it learns of those consumers.
 func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, u.Loop.Term()})

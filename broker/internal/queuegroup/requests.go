@@ -8,7 +8,7 @@ import (
 )
 
 // Serve handles a gateway's requests, except MsgSubmit. For a submission, gateway.Session calls
-// NoteSettled to update the dispatcher, and then passes it to the raft loop.
+// NoteSettled to update the dispatcher, and then passes the submission to the raft loop.
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
 		g.finishClosing()
@@ -51,7 +51,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgCount:
 		g.serveCount(from, m, reply)
 	case gateway.MsgPurge:
-		// A purge spares unacked messages, which are known only after the recovery.
+		// A purge spares unacked messages. A new leader knows them only after its recovery, in which the
+		// gateways report them.
 		g.server.AfterRecovery(func() { g.loop.After(func() { g.purge(from, m.Queue, reply) }) })
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
@@ -73,7 +74,8 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
-		// Another consumer may have held the queue before its relocation, and be about to attach here.
+		// Another consumer may have had exclusive use of the queue before its relocation, and may be about
+		// to attach here.
 		g.onArrival[m.Consumer.Queue] = append(g.onArrival[m.Consumer.Queue], func() {
 			if s.isOpen(m.Consumer.Channel) {
 				g.tryAttach(s, m, reply)
@@ -99,8 +101,8 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 	case err == nil:
 		reply(g.attachReply(m.Consumer.ID, nil))
 	case m.Call != 0:
-		// Another broker may lead by now, which would make this state stale. Confirm leadership, then
-		// retry.
+		// Another broker may lead by now, so the refusal may be based on stale state. Confirm leadership,
+		// then retry.
 		again := func() {
 			if s.isOpen(m.Consumer.Channel) {
 				err := g.attachOrFollow(s, m)
@@ -121,9 +123,9 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 	}
 }
 
-// serveCount replies with the counts of queues. Monitoring gets them at once. A
-// client's declare gets them after leadership is confirmed; it counts as a use of the queue, and
-// fails if the queue is gone.
+// serveCount replies with the counts of queues. Monitoring gets them at once. A client's declare gets
+// them after leadership is confirmed. Such a declare counts as a use of the queue, and fails if the
+// queue is gone.
 func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
 		reply(gateway.NewCountReply(m.Queues(), g.Count, nil))
@@ -163,11 +165,11 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			return
 		}
 		g.dispatcher.AdvanceClock(g.time())
-		// Waiting consumers go first. Send their deliveries at once: if a gateway resumed later in this
-		// round, it would miss them, and no other consumer would get them.
+		// Waiting consumers go first. Send their deliveries at once. If they stayed buffered and a gateway
+		// resumed later in this round, that gateway would miss them, and no other consumer would get them.
 		g.dispatch()
 		g.sendDeliveries()
-		g.removeDead() // An overlong queue must drop its head rather than deliver it.
+		g.removeDead() // A queue above its length limit must drop its head rather than deliver it.
 		d, remaining, found := g.dispatcher.Get(q, channel, false)
 		switch {
 		case found:
@@ -190,7 +192,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 		case leadershipConfirmed:
 			reply(gateway.NewReply(gateway.ErrNoMessage))
 		default:
-			// A message that was published before may not be applied yet, or another broker
+			// The queue looks empty, but an earlier publish may not be applied yet, or another broker
 			// may lead.
 			from.AfterReadIndex(func() { take(true) })
 		}

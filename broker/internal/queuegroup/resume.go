@@ -11,15 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The leader, a gateway and its clients all survive a broken link between leader and gateway. The
-// clients keep their unacked messages, and other gateways notice nothing:
+// When the link between a leader and a gateway breaks, the gateway's session can resume. The
+// gateway's clients keep their unacked messages, and other gateways notice nothing:
 //
 //  1. Suspend: the leader delivers nothing more to the gateway's channels.
 //  2. BeginResume: the gateway has reconnected, and reports its channels, their consumers and
 //     their messages.
 //  3. FinishResume: if the gateway doesn't report a message that the leader has delivered, the
 //     message was lost on the link. It is sent again, to the same consumer. If the gateway doesn't
-//     report a channel or consumer, it was closed meanwhile.
+//     report a channel or consumer, that channel or consumer was closed meanwhile.
 
 // resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
@@ -116,8 +116,8 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 }
 
 // restoreUnacked assigns to a channel the unacked messages that its gateway reports. It refuses
-// messages that are gone or belong to another channel, returns them, and notifies the gateway. id
-// is the consumer that got the messages, or 0 for basic.get.
+// messages that are gone or belong to another channel. It tells the gateway which messages it
+// refused, and returns them. id is the consumer that got the messages, or 0 for basic.get.
 func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range) (refused []entry.Range) {
 	if len(held) == 0 {
 		return nil
@@ -151,12 +151,12 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	return refused
 }
 
-// FinishResume is called when a gateway has finished its report, even if it is new to this leader.
-// It resends the deliveries that were lost on the link, and resumes delivering.
+// FinishResume is called when a gateway has finished its report, even if the gateway is new to this leader.
+// FinishResume resends the deliveries that were lost on the link, and resumes delivering.
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
 	if g.config.Cluster != nil && !g.server.Recovering() {
-		// The gateway's broker may have just started. An empty entry gives it the group's time.
+		// The gateway's broker may have just started. An empty entry tells its copy the group's time.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)
@@ -223,7 +223,7 @@ func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	}
 }
 
-// appendUnwritten appends the deliveries without acks that were lost on the way to a channel.
+// appendUnwritten appends the no-ack deliveries that were lost on the way to a channel.
 func (g *Group) appendUnwritten(lost []queue.Delivery, channel queue.ChannelID, r *resumingChannel) []queue.Delivery {
 	for _, c := range g.consumers.byChannel[channel] {
 		if !c.NoAck || c.detached {

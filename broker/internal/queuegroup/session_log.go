@@ -10,8 +10,9 @@ import (
 )
 
 // sessionLog tracks the gateway sessions that are recorded in the group's log. A leader logs a
-// session before it delivers to it, so the next leader knows which reports to wait for. The
-// messages of a session that is gone are delivered again, marked as redelivered.
+// session before it delivers to that session, so the next leader knows which gateways must report
+// their unacked messages. The messages of a session that is gone are delivered again, marked as
+// redelivered.
 type sessionLog struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
@@ -35,8 +36,9 @@ func newSessionLog(earlier []entry.SessionID) *sessionLog {
 // logSession logs a session whose clients want messages. Nothing is delivered until that op is
 // committed.
 //
-// An untrusted session is logged only after it has resumed. Otherwise, if this leader failed, the
-// next one would trust the session and take back messages that other clients have received since.
+// An untrusted session is logged only after it has resumed. If it were logged earlier and this leader
+// failed, the next leader would trust the session. It would then give the session messages that other
+// clients have received since.
 func (g *Group) logSession(from *gateway.Session) {
 	l := g.sessions
 	if l.trusted[from.ID()] && !l.logged[from.ID()] {
@@ -45,8 +47,9 @@ func (g *Group) logSession(from *gateway.Session) {
 	}
 }
 
-// unlogSession removes a session from the log with the group's next own ops, which also requeue its
-// messages. These ops follow all of the session's submissions, so its acks still count.
+// unlogSession removes a session from the log. It adds the removal to g.ownOps, which will also
+// requeue the session's messages. These ops follow all of the session's submissions, so the
+// session's acks still count.
 func (g *Group) unlogSession(from *gateway.Session) {
 	l := g.sessions
 	delete(l.trusted, from.ID())
@@ -106,8 +109,8 @@ func (g *Group) AllSessionsKnown() bool {
 }
 
 // MayBeReassigned reports whether the messages that a session claims may have gone to other
-// clients. That is so if an earlier leader dropped the session and it has not finished reporting to
-// this leader.
+// clients. That is the case if an earlier leader dropped the session, and the session has not
+// finished reporting to this leader.
 func (g *Group) MayBeReassigned(s entry.SessionID) bool { return !g.sessions.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.

@@ -7,20 +7,20 @@ import (
 )
 
 // An ack, or a nack with requeue, comes as a submission with the ops that change the queue.
-// Its Settlements tell the dispatcher which channel has the messages:
+// The submission's Settlements tell the dispatcher which channel has the messages:
 //
 //	NoteSettled     runs before the submission, and frees the channel's prefetch
 //	AwaitRequeued   runs after it, and pauses the channel's consumers until a requeue is applied
 //
-// A rejected message of a queue with a dead-letter exchange comes as a request instead: see
-// reject.
+// If the queue has a dead-letter exchange, a rejection without requeue comes as a request instead of
+// a submission: see Group.reject.
 
 // NoteSettled removes the messages that m settles or requeues from their channels.
 //
-// A resuming session repeats submissions that may have been lost. A submission that is already
-// applied is skipped, because a message that it requeued may since have been delivered to the same
-// channel. An unapplied one may settle messages that no channel holds here and that must not be
-// delivered: see Dispatcher.Resubmitted.
+// A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that
+// is already applied, because a message that the submission requeued may since have been delivered
+// to the same channel. An unapplied submission may settle messages that no channel holds under this
+// leader. Those messages must not be delivered: see Dispatcher.Resubmitted.
 func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	if !from.Ready() {
 		if seq, _, _ := g.state.Session(from.ID()); m.SubmittedSeq() <= seq {
@@ -63,7 +63,7 @@ func (g *Group) requeueUnwritten(s gateway.Settlement) {
 // Other existing consumers may get later messages meanwhile.
 type requeues map[entry.QueueID]int
 
-// noteRequeue counts a requeue that was submitted, until it is applied.
+// noteRequeue counts a submitted requeue as pending until the requeue is applied.
 func (g *Group) noteRequeue(q entry.QueueID) {
 	requeues := g.requeues // Each term has its own map.
 	requeues[q]++

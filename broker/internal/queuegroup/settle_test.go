@@ -85,8 +85,8 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 	}
 }
 
-// Regression: a client requeued a message, but its broker was dropped. A second client got the
-// message and acked it. The late requeue then made it ready, and a third client got it.
+// Regression: a client requeued a message, but the client's broker was dropped. A second client got
+// the message and acked it. The late requeue then made the message ready, and a third client got it.
 func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {

@@ -150,7 +150,8 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	return due, true
 }
 
-// LoopEnded is called when the loop ends. Consumers learn of it when their connections end.
+// LoopEnded is called when the loop ends. Consumers are not told; they notice when their connections
+// end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
 	g.cancelDeadLettering()
@@ -161,8 +162,8 @@ func (g *Group) LoopEnded(err error) {
 // goroutine while the state keeps changing.
 func (g *Group) Snapshot() func(io.Writer) error { return g.state.Snapshot().Checkpoint }
 
-// Restore reads a checkpoint that the leader has sent. The returned function adopt replaces the state
-// with the checkpoint; call it on the loop's goroutine.
+// Restore reads a checkpoint that the leader has sent. It returns a function that replaces the state
+// with the checkpoint; call that function on the loop's goroutine.
 func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error) {
 	state, err := queue.Restore(r)
 	if err == nil && state.Applied() != at.Index {
@@ -174,9 +175,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 	return func() { g.state = state }, nil
 }
 
-// Installed is called when the log has stored the adopted checkpoint. Only then do its entries
-// count as applied. Before that, the log may hold an uncommitted entry at the same index, which a
-// reader would mistake for the committed one.
+// Installed is called when the log has stored the adopted checkpoint. Only then do the checkpoint's
+// entries count as applied. Before that, the log may hold an uncommitted entry at the index of one
+// of them, and a reader would mistake it for the committed entry.
 func (g *Group) Installed() {
 	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
 	g.applied.set(g.state.Applied())

@@ -9,10 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Totals keeps the message totals of queues from falling. Only a leader counts deliveries and acks,
-// and only in memory, because the log holds no deliveries. Every broker reads these counts every few
-// seconds and records them here. A new leader starts from the record of its own broker. The totals
-// miss anything that a former leader counted after the last reading.
+// Totals ensures that the message totals of queues never decrease. Only a leader counts deliveries
+// and acks, and only in memory, because the log holds no deliveries. Every broker reads these counts
+// every few seconds and records them here. A new leader starts from the record of its own broker.
+// The totals miss anything that a former leader counted after the last reading.
 //
 // The zero value is ready for use by any goroutine.
 type Totals struct {
@@ -32,8 +32,8 @@ type total struct {
 }
 
 // Epoch identifies the uninterrupted period in which one leader counted c. It changes with the
-// group, the term, and the random number that a queue gets on arrival. It is 0 for term 0, which
-// means that no leader answered.
+// group, the term, and the random number that a queue gets when it arrives in a group. It is 0 for
+// term 0; that term means that no leader answered.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
@@ -93,7 +93,8 @@ func (ts *Totals) raise(q entry.QueueID, counted *gateway.QueueTraffic) {
 	}
 }
 
-// KeepOnly drops the records of deleted queues if there are more records than queues. That costs O(queues).
+// KeepOnly drops the records of queues that are not in the given list. It does so only if there are
+// more records than listed queues, and then costs O(queues).
 func (ts *Totals) KeepOnly(queues []*topology.Queue) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 
 // A barrier is an empty submission that a leader proposes when another leader may have been
 // elected without its knowledge. Its commit proves that a majority still follows this
-// leader. Until then nothing is delivered, and no weak confirm is given.
+// leader. Until then nothing is delivered, and no publish is confirmed at a quorum below the majority.
 //
 // There are two reasons for a barrier:
 //   - The loop was paused for pause.Threshold, as after a SIGSTOP. If the pause exceeds raft's
@@ -19,8 +19,8 @@ import (
 const electionTimeout = time.Second
 
 // checkPause measures how long the loop was paused, and reports whether that was longer than an
-// election timeout. Messages queued during the pause are older than they appear, so raft must step
-// down before it handles them.
+// election timeout. Messages queued during the pause are older than they appear, so after such a
+// long pause a leader must step down before raft handles them.
 func (l *Loop) checkPause(now time.Time) bool {
 	var stood time.Duration
 	if !l.lastRound.IsZero() && !l.quiescence.quiescent { // For a quiescent loop, Rouse verifies leadership.

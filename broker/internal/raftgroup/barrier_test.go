@@ -45,8 +45,8 @@ func TestNothingIsConfirmedAfterAPauseWithinARound(t *testing.T) {
 	u.expect("1 not leader")
 }
 
-// A paused leader may have been deposed without knowing. It must not deliver or give weak confirms
-// until a majority confirms its leadership.
+// A paused leader may have been deposed without knowing. Until a majority confirms its leadership, it
+// must neither deliver messages nor confirm publishes at a quorum below the majority.
 func TestALeaderSubmitsABarrierAfterAPause(t *testing.T) {
 	u := newLoopUnderTest(t, Config{Clustered: true})
 	u.submit(1, atLeader, true)

@@ -3,14 +3,15 @@ package raftgroup
 import "time"
 
 const (
-	// MaxBatchBytes bounds one entry, unless a single submission is larger. A
-	// cold read of one message reads its whole entry, so larger is not better.
+	// MaxBatchBytes bounds the size of one entry, unless a single submission is larger. Reading one
+	// message from disk reads its whole entry, so a higher bound is not always better.
 	MaxBatchBytes = 512 << 10
 	// maxInFlight is how many entries may wait for their fsync. Submissions that arrive meanwhile go
 	// into the next batch. Two entries keep the disk busy; more would only make the batches smaller.
 	maxInFlight = 2
-	// AckLinger is the usual Config.AckLinger: acks that share an entry share its fsyncs
-	// on all mirrors. maxLingering is the maximum number of submissions that may linger.
+	// AckLinger is the usual value of Config.AckLinger. Acks linger so that they share an entry, and
+	// therefore its fsyncs on all mirrors. maxLingering is the maximum number of submissions that may
+	// linger.
 	AckLinger    = 5 * time.Millisecond
 	maxLingering = 64
 	// appendDelay is how long small entries are batched before they are sent to the mirrors that are
@@ -65,9 +66,9 @@ func (l *Loop) setLinger(s *Submission) {
 	}
 }
 
-// lingers reports whether the pending submissions can wait for more. Acks can wait, because no client
-// waits for them and their prefetch was freed on arrival. With a commit delay, publishes that
-// closely follow the last entry can wait too.
+// lingers reports whether the pending submissions can wait for further submissions. Acks can wait,
+// because no client waits for them, and they freed their consumers' prefetch when they arrived. With
+// a commit delay, publishes that closely follow the last entry can wait too.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
 	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)
