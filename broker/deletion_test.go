@@ -77,7 +77,7 @@ func refused(t *testing.T, err error, code int) bool {
 	t.Helper()
 	var refusal *amqp091.Error
 	if err != nil && (!errors.As(err, &refusal) || refusal.Code != code) {
-		t.Error(err)
+		t.Errorf("got the error %v, want nil or a refusal with code %d", err, code)
 	}
 	return err != nil
 }
@@ -172,7 +172,7 @@ func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 	left := make(chan struct{})
 	watchDeletes(t, b, func() { leave(); <-left }, func(uint64) {})
 	if _, err := b.Metadata().DeleteQueue(ctx, b.Metadata().Queue("/", "q"), false, false); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("DeleteQueue returned %v, want context.Canceled", err)
 	}
 	close(left)
 	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })

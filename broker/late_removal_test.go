@@ -131,7 +131,7 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	for _, q := range []*topology.Queue{again, gone} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		if _, err := m.DeleteQueue(ctx, q, false, false); !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
+			t.Errorf("DeleteQueue returned %v, want context.DeadlineExceeded", err)
 		}
 		cancel()
 		if _, _, err := front.QueueCounts(t.Context(), q); !errors.Is(err, queue.ErrNoQueue) {
