@@ -67,8 +67,8 @@ func TestAcksLinger(t *testing.T) {
 	}
 }
 
-// Publishes with MayWait linger until publishLinger after the last entry. An isolated publish
-// never lingers.
+// Publishes with MayWait linger until the interval publishLinger has passed since the last entry.
+// A publish that arrives after that interval never lingers.
 func TestPipelinedPublishesLinger(t *testing.T) {
 	now := time.Unix(0, 0)
 	l := New(Config{

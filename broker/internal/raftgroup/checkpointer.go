@@ -15,7 +15,7 @@ const (
 	// minCheckpointBytes is the minimum growth of a group's log between two checkpoints. A restart
 	// has to replay that part of the log.
 	minCheckpointBytes = 48 << 20
-	// Between checkpoints the log must also grow by checkpointRatio times the size of the last one.
+	// Between checkpoints the log must also grow by checkpointRatio times the last checkpoint's size.
 	// So even with a large backlog, checkpoints add at most a quarter to the log's writes.
 	checkpointRatio = 4
 	// entryOverhead is an entry's size in the log, not counting its payload.
@@ -39,8 +39,8 @@ type Snapshotter interface {
 	// Snapshot returns a function that writes the current state. Another goroutine calls that
 	// function while further entries are applied.
 	Snapshot() func(io.Writer) error
-	// Restore reads the state at a position. It runs outside the loop. The loop then calls adopt to
-	// replace the state machine's state.
+	// Restore reads the state at a position. It runs outside the loop. The loop then calls the
+	// returned function to replace the state machine's state.
 	Restore(at entry.Position, r io.Reader) (adopt func(), err error)
 	// Installed is called once the adopted checkpoint is stored in the log.
 	Installed()
@@ -73,7 +73,7 @@ type Checkpointer struct {
 	last      entry.Position // position of the last checkpoint
 	lastSize  int64
 	ready     *readyCheckpoint
-	written   chan struct{} // closed when no checkpoint is being written; nil before the first
+	written   chan struct{} // closed when no checkpoint is being written; nil before the first checkpoint
 }
 
 // readyCheckpoint is a state that waits to be written.
@@ -87,8 +87,8 @@ func NewCheckpointer(c CheckpointConfig) *Checkpointer {
 	return &Checkpointer{config: c, applied: c.Last, last: c.Last}
 }
 
-// SetState sets the state machine to checkpoint. It is separate from NewCheckpointer because a
-// state machine needs its checkpointer. Call it before the loop runs.
+// SetState sets the state machine that is checkpointed. It is separate from NewCheckpointer because
+// a state machine is created with its checkpointer. Call it before the loop runs.
 func (k *Checkpointer) SetState(s Snapshotter) { k.state = s }
 
 // OnCommitted registers f, which receives the size of each entry applied while this broker leads.
@@ -122,7 +122,7 @@ func (k *Checkpointer) Request() { k.requested = true }
 
 // AfterRound captures a checkpoint when one is due. It delays writing the checkpoint while a mirror
 // still needs earlier entries, so that the mirror can catch up from the log.
-// replicate.Node.RetainFrom bounds that delay. l is the group's loop.
+// replicate.Node.RetainFrom bounds that delay. The argument l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
 	if k.ready == nil && !k.writing() && k.due() {
 		k.requested = false
@@ -157,9 +157,9 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 	return k.applied, WithMembers(k.config.Node.Members(), k.state.Snapshot())
 }
 
-// Install makes another broker's checkpoint the group's state. When it reports true, the
-// caller has to write the checkpoint to the log, close written, and call Installed. l is
-// the group's loop.
+// Install makes another broker's checkpoint the group's state. When it returns true, the caller
+// has to write the checkpoint to the log, close the channel "written", and call Installed. The
+// argument l is the group's loop.
 //
 // Errors: replicate.ErrInstalling if the caller should retry soon; any error from
 // replicate.Node.Install.

@@ -13,24 +13,23 @@ import (
 type Consensus interface {
 	// Propose copies the payload and returns the index that its entry will have.
 	Propose(payload []byte) (index uint64, err error)
-	// Advance applies committed entries. more is true if it stopped early to let the loop do its
+	// Advance applies committed entries. It returns true if it stopped early to let the loop do its
 	// other work.
 	Advance(apply replicate.Apply) (more bool, err error)
 	// Completed handles a finished write to the log.
 	Completed(replicate.Completion)
 	// Tick is called every TickInterval.
 	Tick()
-	// Paused reports that the loop was paused for longer than raft's election timeout. It
-	// is called before anything that arrived meanwhile is handled, and a leader steps
-	// down.
+	// Paused reports that the loop was paused for longer than raft's election timeout. It makes a
+	// leader step down. It is called before the loop handles anything that arrived during the pause.
 	Paused()
 	// InFlight returns how many entries this broker's log has not synced yet.
 	InFlight() int
 
 	// Elected reports whether this broker won the election of the current term.
 	Elected() bool
-	// LeaderTerm returns the term in which this broker leads, or 0. It stays 0 after an election
-	// until all entries of earlier terms are applied, so Elected turns true first.
+	// LeaderTerm returns the term in which this broker leads, or 0. After an election the result
+	// stays 0 until all entries of earlier terms are applied, so Elected returns true earlier.
 	LeaderTerm() (term uint64)
 	// Idle reports whether all members are up to date and there is nothing to write, send or apply.
 	Idle() bool
@@ -48,8 +47,8 @@ type Consensus interface {
 	// ConfirmedIndex returns the index up to which entries satisfy an ack quorum.
 	ConfirmedIndex(replicate.Quorum) uint64
 	// AppendsDelayed reports whether small entries are being held back from the mirrors that are not
-	// needed for a majority. SendDelayed sends them. ExpectQuorum announces a quorum for the next
-	// entry. If that quorum is more than a majority, nothing is delayed.
+	// needed for a majority. SendDelayed sends those entries. ExpectQuorum announces the ack quorum of
+	// the next entry. If that quorum is more than a majority, nothing is delayed.
 	AppendsDelayed() bool
 	SendDelayed()
 	ExpectQuorum(replicate.Quorum)
@@ -73,7 +72,7 @@ type StateMachine interface {
 	// AfterRound is called at the end of every round, after committed entries are applied.
 	AfterRound()
 	// NextDue reports whether the machine is idle: it needs no round until an entry is applied or a
-	// call arrives. due is the time of its next timer, or zero if it has none.
+	// call arrives. It also returns the time of the machine's next timer, or zero if there is none.
 	NextDue() (due time.Time, idle bool)
 	// LoopEnded is called once, when the loop fails or stops.
 	LoopEnded(err error)
@@ -84,7 +83,8 @@ type StateMachine interface {
 type Elections interface {
 	// AfterRound is called after every round and every tick, unless the loop is quiescent.
 	AfterRound(ticked bool)
-	// MayQuiesce reports whether the elector can do without ticks and rely on beats (elect.Beat).
+	// MayQuiesce reports whether the elector can do without ticks and rely on the heartbeats between
+	// brokers (elect.Beat).
 	MayQuiesce(now time.Time) bool
 	// Quiesced is called when the loop stops ticking, and Roused when it starts again.
 	Quiesced(now time.Time)

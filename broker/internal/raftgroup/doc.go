@@ -19,7 +19,7 @@
 // Loop.Run runs rounds as long as there is work. A round has these steps:
 //
 //  1. Check for a pause of the process. After a long pause a leader steps down; after a short
-//     pause it submits a barrier.
+//     pause it submits a barrier (see "Leadership" below).
 //  2. Handle completed log writes, urgent calls, and up to 256 other calls, which add submissions.
 //  3. Make batches of the pending submissions, and propose each as one entry, while fewer
 //     than two entries wait for their fsync. A batch with only acks lingers for up to 5 ms.
@@ -36,9 +36,9 @@
 //	applied    Complete was called; the OnApplied functions run
 //	completed  its quorum is reached too, or it was refused: Done is called
 //
-// A weak quorum needs fewer copies than a commit. For such a submission the loop calls OnWeakQuorum
-// in the proposed state. When this broker loses leadership, all uncompleted submissions fail with
-// ErrNotLeader, and the gateway resubmits them to the next leader.
+// A weak quorum needs fewer copies than a commit. For a submission with a weak quorum, the loop calls
+// OnWeakQuorum in the state "proposed". When this broker loses leadership, all uncompleted submissions
+// fail with ErrNotLeader, and the gateway resubmits them to the next leader.
 //
 // # Leadership
 //
@@ -46,7 +46,7 @@
 // mechanisms keep it from acting on stale state:
 //
 //   - The lease: a majority answered recently enough that no other leader can be elected yet.
-//   - A barrier: when the lease has run out, nothing is delivered and no weak confirm is given
-//     until a newly proposed entry is committed.
+//   - A barrier: when the lease has run out, the leader delivers nothing and confirms no weak
+//     quorum until a newly proposed entry is committed.
 //   - ReadIndex: answers about a queue wait until a majority has confirmed the leader.
 package raftgroup

@@ -14,8 +14,8 @@ import (
 // TickInterval is how often a loop ticks. Ticks drive raft, the elector and timeouts.
 const TickInterval = 50 * time.Millisecond
 
-// The loop yields the processor if a round completes at most fewCompleted submissions. Their
-// connections can then write the confirms before the round ends.
+// The loop yields the processor if a round completes at most fewCompleted submissions. The
+// connections that sent them can then write the confirms before the round ends.
 const fewCompleted = 2
 
 var (
@@ -56,8 +56,8 @@ type Config struct {
 }
 
 // Loop is the goroutine that owns a group: its consensus, its state machine and the leader's
-// in-memory state. Other goroutines reach them only through Call. Methods must be called on the
-// loop's goroutine, unless noted otherwise.
+// in-memory state. Other goroutines reach that state only through Call. Methods must be called on
+// the loop's goroutine, unless noted otherwise.
 type Loop struct {
 	config    Config
 	consensus Consensus
@@ -77,12 +77,12 @@ type Loop struct {
 	quiescence quiescence
 
 	pending    []*Submission // submissions that are not proposed yet
-	flush      bool          // propose pending without lingering
+	flush      bool          // if true, the pending submissions are proposed without lingering
 	lingerEnd  time.Time     // linger deadline, unless flush is set
 	proposedAt time.Time     // when the last entry was proposed
 	pace       entryPace
 	spareBatch []byte
-	applyEntry func(term, index uint64, payload []byte) error // apply, allocated once
+	applyEntry func(term, index uint64, payload []byte) error // the method value l.apply, allocated once
 	internal   uint64                                         // sequence number of the last internal submission
 
 	proposals    proposals
@@ -107,10 +107,10 @@ func New(c Config) *Loop {
 	return l
 }
 
-// SetConsensus is separate from New because raft's node needs the loop's Notify.
+// SetConsensus sets the consensus. It is separate from New because raft's node needs the loop's Notify.
 func (l *Loop) SetConsensus(c Consensus) { l.consensus = c }
 
-// SetMachine is separate from New because state machines need their loop.
+// SetMachine sets the state machine. It is separate from New because state machines need their loop.
 func (l *Loop) SetMachine(m StateMachine) { l.machine = m }
 
 // SetElections sets the driver of the group's elector.
@@ -131,8 +131,8 @@ func (l *Loop) Latency() time.Duration { return l.pace.latency }
 // Term returns the term in which this broker leads the group, 0 when it does not.
 func (l *Loop) Term() uint64 { return l.term }
 
-// Elected reports whether this broker won the current term's election. Term is set only once
-// this broker has applied the entries that earlier leaders committed.
+// Elected reports whether this broker won the current term's election. The method Term returns that
+// term only once this broker has applied the entries that earlier leaders committed.
 func (l *Loop) Elected() bool { return l.consensus.Elected() }
 
 // Err returns the error that ended the loop, or nil while it runs.
@@ -194,14 +194,14 @@ func (l *Loop) Stop() {
 	<-l.done
 }
 
-// Abandon closes Done for a loop that never ran, or for a simulated crash.
+// Abandon closes the channel that Done returns. It is for a loop that never ran, or a simulated crash.
 func (l *Loop) Abandon() {
 	if !base.IsClosed(l.done) {
 		close(l.done)
 	}
 }
 
-// Woken reports whether Wake was called since the last call. A simulation drives the loop with
+// Woken reports whether Wake was called since the last call of Woken. A simulation drives the loop with
 // Woken, Stopping, Round and Tick instead of Run.
 func (l *Loop) Woken() bool {
 	select {

@@ -18,14 +18,14 @@ type mailbox struct {
 	mu struct {
 		sync.Mutex
 		calls       []func()
-		busy        bool // at least one of calls is not read-only
+		busy        bool // at least one function in mu.calls is not read-only
 		urgent      []func()
 		completions []replicate.Completion
 		err         error // set when the loop takes no more calls
 	}
 
-	// Owned by the loop's goroutine. current is the batch of calls in progress, and current[:handled]
-	// are done. The spare slices are swapped into mu for reuse.
+	// Owned by the loop's goroutine. The slice "current" is the batch of calls in progress, and the
+	// calls in current[:handled] have run. The spare slices are swapped into mu for reuse.
 	current          []func()
 	busy             bool
 	handled          int
@@ -147,7 +147,7 @@ func (m *mailbox) close(err error) []func() {
 	return left
 }
 
-// emptied truncates calls for reuse. It drops a slice that a burst has made very large.
+// emptied truncates a slice of calls for reuse. It returns nil if a burst has made the slice very large.
 func emptied(calls []func()) []func() {
 	if cap(calls) > 1<<14 {
 		return nil

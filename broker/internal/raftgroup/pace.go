@@ -10,21 +10,23 @@ import "time"
 //
 // Fewer entries mean less work for all brokers. At 2,000 messages/s this saves 22 % of the CPU time,
 // and the median confirm takes 23 % less time: see "Lingering publishes" in docs/benchmarks.md.
-// Config.CommitDelay needs no estimate, but also delays the publishers that wait.
+// The alternative, Config.CommitDelay, needs no estimate of the pace, but it also delays publishers
+// that wait for their confirms.
 
 const (
 	// publishLinger is how long after the last entry a publish may linger.
 	publishLinger = time.Millisecond
-	// If entries are slow, as on a busy machine, the linger grows to lingerEntries times an entry's
-	// latency, up to maxPublishLinger. It grows only if entries average at least sharedBy
-	// submissions.
+	// If entries are slow to commit, as on a busy machine, the linger time grows to an entry's
+	// latency × lingerEntries, up to maxPublishLinger. It grows only if the average number of
+	// submissions per entry is at least the constant sharedBy.
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
 	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
 	// A publisher's peak of unconfirmed publishes shrinks by the factor peakDecay with each
-	// submission. Its window counts as full above fullWindow times that peak.
+	// submission. Its confirm window counts as full if more than fullWindow × peak publishes are
+	// unconfirmed.
 	peakDecay  = 1 - 1./32
 	fullWindow = 0.75
 )
@@ -34,8 +36,8 @@ const (
 type PublisherPace struct{ peak float64 }
 
 // IsPipelining records the publisher's number of unconfirmed publishes at a submission, and reports
-// whether it will probably keep sending. A publisher that waits has filled its window, so that
-// number is near its recent peak.
+// whether the publisher will probably keep sending. A publisher that waits for confirms has filled
+// its window, so its number of unconfirmed publishes is near its recent peak.
 func (p *PublisherPace) IsPipelining(unconfirmed uint64) bool {
 	p.peak = max(float64(unconfirmed), p.peak*peakDecay)
 	return float64(unconfirmed) <= fullWindow*p.peak
@@ -46,7 +48,7 @@ type entryPace struct {
 	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
 	took        time.Duration // from proposal to apply, capped at maxPublishLinger
-	latency     time.Duration // like took, but without the cap
+	latency     time.Duration // like the field "took", but without the cap
 	submissions float64       // average number of submissions per entry
 }
 

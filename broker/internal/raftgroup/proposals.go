@@ -12,7 +12,7 @@ type proposal struct {
 type proposals struct {
 	list    []proposal
 	applied int // list[:applied] are applied
-	checked int // list[:checked] have their weak confirm, or need none before the commit
+	checked int // list[:checked] were confirmed early (weak quorum), or need no confirm before the commit
 }
 
 func (p *proposals) len() int { return len(p.list) - p.applied }
@@ -60,9 +60,9 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 	s.complete(o)
 }
 
-// confirm confirms submissions whose quorum is reached: weak submissions before their commit, and the
-// others after it. While a barrier is pending, no weak submission is confirmed, since another leader
-// may not have it.
+// confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer copies than a
+// commit, so it is confirmed before the commit; other quorums are confirmed after it. While a barrier
+// is pending, no weak quorum is confirmed, since a newer leader may not have the submission.
 func (l *Loop) confirm() {
 	p := &l.proposals
 	for p.checked < len(p.list) && !l.BarrierPending() {
@@ -82,7 +82,7 @@ func (l *Loop) confirm() {
 func (l *Loop) refuseProposed(err error) {
 	proposed, waits := l.proposals.list[l.proposals.applied:], l.quorumWaits
 	l.proposals, l.quorumWaits = proposals{}, nil
-	waits.refuse(err) // These are older, so they fail first.
+	waits.refuse(err) // The submissions that wait for a quorum are older, so they fail first.
 	for _, p := range proposed {
 		p.submission.complete(Outcome{Err: err})
 	}

@@ -2,13 +2,14 @@ package raftgroup
 
 import "time"
 
-// An idle group becomes quiescent: its loop stops ticking, and the brokers' beats (elect.Beat)
-// show that its leader is alive. This matters because most groups are idle, and a tick costs as
-// much as a message.
+// An idle group becomes quiescent: its loop stops ticking, and the heartbeats between brokers
+// (elect.Beat) show that its leader is alive. This matters because most groups are idle, and a tick
+// costs as much as a message.
 //
 // New work rouses the loop. Urgent calls are the exception: they decide themselves whether to call
 // Rouse. A roused leader may have been deposed without knowing, so it delivers nothing until a
-// ReadIndex round confirms it. That is faster than committing the submission that roused it.
+// ReadIndex round confirms its leadership. Such a round is faster than waiting for the commit of
+// the submission that roused the loop.
 
 const (
 	// quietTicks is the number of idle ticks after which a loop becomes quiescent.
@@ -62,7 +63,7 @@ func (l *Loop) Rouse() {
 	}
 }
 
-// checkProof clears unproved once ReadIndex has confirmed a roused leader.
+// checkProof clears the field "unproved" once ReadIndex has confirmed a roused leader.
 func (l *Loop) checkProof() {
 	if q := &l.quiescence; q.unproved != 0 && l.consensus.ReadConfirmed() >= q.unproved {
 		q.unproved = 0
@@ -89,8 +90,8 @@ func (l *Loop) considerQuiescence(now time.Time) {
 	}
 }
 
-// isIdle reports whether the loop has no pending work and no timer due by the next tick. due is the
-// time of the state machine's next timer, or zero if it has none.
+// isIdle reports whether the loop has no pending work and no timer that fires by the next tick. It
+// also returns the time of the state machine's next timer, or zero if there is none.
 func (l *Loop) isIdle(now time.Time) (due time.Time, idle bool) {
 	if l.err != nil || len(l.pending)+l.proposals.len()+l.quorumWaits.len()+len(l.reads.waiting) > 0 ||
 		l.barrier != nil || l.quiescence.unproved != 0 || !l.consensus.Idle() || l.elections != nil && !l.elections.MayQuiesce(now) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// calmElections allows quiescence unless the test sets busy.
+// calmElections allows quiescence unless the test sets the field "busy".
 type calmElections struct {
 	busy bool
 	told []string
@@ -72,8 +72,9 @@ func TestPendingWorkKeepsLoopTicking(t *testing.T) {
 	}
 }
 
-// Another broker may have been elected meanwhile. A roused leader delivers nothing and gives no
-// weak confirm until a majority confirms it. That needs no log entry.
+// Another broker may have been elected while the loop was quiescent. So a roused leader delivers
+// nothing and confirms no weak quorum until a majority confirms its leadership. This proof needs no
+// log entry.
 func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 	u, e := quiescentLoop(t)
 	u.consensus.confirms[atLeader] = 1

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// While a copy is being replaced, a majority of the remaining copies may be fewer disks than the
-// ack quorum promises.
+// While a copy is being replaced, a majority of the remaining copies can commit an entry. That may
+// be fewer disks than the ack quorum "majority" promises.
 func TestMajorityQuorumMayNeedMoreCopiesThanCommit(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.submit(1, atMajority, false)

@@ -2,10 +2,10 @@ package raftgroup
 
 import "github.com/mirrormq/mirrormq/internal/base"
 
-// reads queues read requests until a majority confirms that this broker still leads: raft's
-// ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may have been replaced
-// without knowing, and may have stale state. So it must wait before it reports a queue's counts, or
-// that a queue does not exist.
+// The type "reads" holds read requests until a majority confirms that this broker still leads. This
+// is raft's ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may have been
+// replaced without knowing, and may have stale state. So it must wait before it reports a queue's
+// counts, or reports that a queue does not exist.
 type reads struct {
 	round   uint64 // the number of the last ReadIndex
 	waiting []read

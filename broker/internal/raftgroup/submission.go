@@ -34,7 +34,7 @@ type Submission struct {
 	// Session and Seq make the submission idempotent. The gateway sets them.
 	Session entry.SessionID
 	Seq     uint64
-	// KeepOps says that the gateway keeps Ops, for the next leader.
+	// KeepOps is set if the gateway keeps Ops, so that it can resubmit them to the next leader.
 	KeepOps bool
 	// The OnApplied functions run when the ops are applied or refused, even if their quorum is not
 	// reached yet. Loop.After adds them.

@@ -25,10 +25,11 @@ const (
 	// shortPause and longPause are the bounds of a carrier's polling backoff.
 	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
 	// expelTime is how long the consumers of a single-active-consumer queue may take to attach to the
-	// next group.
+	// next group. After that, the carrier detaches them from the former group.
 	expelTime = 5 * time.Second
-	// deadLetterTime limits how long a queue's messages wait for its earlier dead letters. The limit
-	// is needed because consumers wait too, and a dead-letter target may be down for a long time.
+	// deadLetterTime limits how long the carrier waits for the queue's earlier dead letters. The limit
+	// is needed because the queue's consumers get no messages meanwhile, and a dead-letter target may
+	// be down for a long time.
 	deadLetterTime = 10 * time.Second
 	// stopTime is how long a stopping carrier may take to carry the messages that it holds.
 	stopTime = time.Second
@@ -36,7 +37,7 @@ const (
 
 var errStopped = errors.New("the carrier is stopping")
 
-// carrier carries the messages of one queue.
+// carrier carries the messages of one relocated queue from its former group to its new group.
 type carrier struct {
 	*Worker
 	queue    *topology.Queue // the queue's record just after its relocation
@@ -52,7 +53,7 @@ type carrier struct {
 	arrived, expelled bool
 	stopped           time.Time // when the carrier began to stop
 
-	changed  chan struct{} // holds a token after mu has changed
+	changed  chan struct{} // holds a token after a field of mu has changed
 	stopping chan struct{}
 	stopOnce sync.Once
 	ended    chan struct{}
@@ -81,7 +82,7 @@ func newCarrier(w *Worker, q *topology.Queue) *carrier {
 func (c *carrier) stop() {
 	c.stopOnce.Do(func() {
 		close(c.stopping)
-		c.change(func() {}) // This wakes run.
+		c.change(func() {}) // This wakes c.run.
 	})
 }
 
@@ -101,7 +102,7 @@ func (c *carrier) shouldExit(ctx context.Context, idle bool) bool {
 	return idle && c.mu.detached || time.Since(c.stopped) > stopTime
 }
 
-// change runs f with mu held, and wakes run.
+// change runs f with mu held, and wakes c.run.
 func (c *carrier) change(f func()) {
 	c.mu.Lock()
 	f()
@@ -122,8 +123,8 @@ func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
 // run carries messages until the former group has none left, another broker leads that group, or
 // ctx ends.
 func (c *carrier) run(ctx context.Context) {
-	// Closing requeues the carrier's messages, which are then carried again: see Op.Former in
-	// package queue.
+	// Closing the channel requeues the messages that the carrier holds. A later carrier carries them
+	// again: see Op.Former in package queue.
 	defer c.from.CloseChannel(c.channel, func() { close(c.ended) })
 	if !c.depart(ctx) || !c.attach(ctx) {
 		return
@@ -154,9 +155,9 @@ func (c *carrier) run(ctx context.Context) {
 	}
 }
 
-// depart stops the queue's ready messages from dying in the former group. It then waits for pending
-// dead letters, so that the new group's dead letters don't overtake them. It reports whether the
-// carrier may continue.
+// depart stops the former group from dead-lettering or dropping the queue's ready messages. It then
+// waits for pending dead letters, so that the new group's dead letters don't overtake them. It
+// reports whether the carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if err != nil {
@@ -179,14 +180,14 @@ func (c *carrier) depart(ctx context.Context) bool {
 	waiting, cancel := context.WithTimeout(ctx, deadLetterTime)
 	defer cancel()
 	if err := c.from.AwaitDeadLetters(waiting, c.queue.ID); errors.Is(err, context.DeadlineExceeded) {
-		c.config.Logger.Warn("a queue moves on while its dead letters wait: later ones may overtake them", "queue", c.queue.Name, "vhost", c.queue.Vhost)
+		c.config.Logger.Warn("relocating a queue whose dead letters are still pending: later dead letters may overtake them", "queue", c.queue.Name, "vhost", c.queue.Vhost)
 	}
 	return true
 }
 
 // attach attaches the carrier's consumer in place of the clients' consumers, which follow the queue
 // at their own pace. With a single active consumer, the carrier waits until those consumers have
-// left. It consumes without acks, so a message that it requeues counts as never delivered.
+// left. The carrier consumes in no-ack mode, so a message that it requeues counts as never delivered.
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
@@ -200,7 +201,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		c.from.Attach(spec, &c.receiver, func(err error) { attached <- err })
 		select {
 		case err := <-attached:
-			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to carry; only record that.
+			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to carry, so only record the end of the relocation.
 				if c.arrive(ctx) == nil {
 					c.finish(ctx)
 				}
@@ -217,7 +218,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 	return false
 }
 
-// take returns the buffered deliveries. idle is true if no message is buffered or in flight.
+// take returns the buffered deliveries. The result "idle" is true if no message is buffered or in flight.
 func (c *carrier) take() (deliveries []queue.Delivery, idle, failed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,8 +239,8 @@ func (c *carrier) wait(ctx context.Context, d time.Duration) (timedOut bool) {
 	return false
 }
 
-// advance checks the counts in the former group and takes the next step. It reports whether that group
-// has dropped the queue.
+// advance checks the queue's counts in the former group, and takes the next step of the relocation.
+// It reports whether the former group has dropped the queue.
 func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if errors.Is(err, queue.ErrNoQueue) {

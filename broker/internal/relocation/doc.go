@@ -5,7 +5,8 @@
 // consumers use the new group. The messages in the former group follow in these steps:
 //
 //  1. The former group's leader attaches its own consumer, a carrier, once the clients' consumers have left.
-//     Before that it logs that ready messages die only in the new group from now on (queue.AppendDepart).
+//     Before that, it records in the log that only the new group may dead-letter or drop ready
+//     messages from now on (queue.AppendDepart).
 //  2. The carrier enqueues each delivery in the new group, with the same id (queue.AppendRelocated), and then settles it.
 //  3. When the former group has no ready messages left, the carrier notifies the new group (queue.AppendArrived),
 //     which then starts to deliver the messages published since the relocation.

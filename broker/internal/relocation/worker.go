@@ -122,8 +122,8 @@ func (w *Worker) leads(g entry.GroupID) bool {
 	return leader == w.config.Self
 }
 
-// Drain stops all carriers and waits until they have finished or ctx ends. This keeps messages that
-// only a carrier held from being marked as redelivered.
+// Drain stops all carriers and waits until they have finished or ctx ends. Without this, the messages
+// that a carrier holds would be marked as redelivered, although no client has seen them.
 func (w *Worker) Drain(ctx context.Context) {
 	w.mu.Lock()
 	var ended []chan struct{}

@@ -14,15 +14,16 @@ import (
 // messageKind is the first byte of a message of the class backbone.Transfer.
 type messageKind byte
 
-// The leader sends the kinds offer, state, entries and end, and may send abort at any time. The mirror
-// sends answer and result. The package's documentation shows the order.
+// The leader sends the kinds "offer", "state", "entries" and "end", and may send "abort" at any time.
+// The mirror sends "answer" and "result". The package's documentation shows the order. In the
+// layouts below, a number after a field is its size in bytes.
 //
-//	any      kind 1 | transfer 8 | group uvarint | …
+//	head     kind 1 | transfer id 8 | group uvarint | …
 //	offer    … | term uvarint | index uvarint
 //	answer   … | needed 1 | commit uvarint
 //	state    … | bytes of the checkpoint
 //	entries  … | n × (term uvarint | index uvarint | kind 1 | length uvarint | payload)
-//	end      … | bytes of the checkpoint uvarint | crc32c of them 4, little-endian
+//	end      … | size of the checkpoint uvarint | crc32c of the checkpoint 4, little-endian
 //	result   … | error text, empty if the checkpoint is installed
 //	abort    …
 const (

@@ -1,9 +1,9 @@
-// Package snapshot catches up a mirror that is too far behind for the log. It implements raft's
-// InstallSnapshot, extended by the bodies of the messages that are still in queues.
+// Package snapshot updates a mirror that is too far behind to catch up from the log. It implements
+// raft's InstallSnapshot, and also sends the bodies of the messages that are still in queues.
 //
 // A checkpoint holds a group's state: its members and, for each message, a reference to the log
-// entry with the body. A mirror therefore needs both the checkpoint and the live entries below it.
-// Package replicate (install.go) has raft's side.
+// entry with the body. A mirror therefore needs both the checkpoint and the earlier entries that it
+// refers to, which are called live entries. Package replicate (install.go) has raft's side.
 //
 //	leader                                         mirror
 //	1  Transfers.Tick: raft says that a mirror
@@ -23,11 +23,11 @@
 // The log installs the checkpoint with one rename. If a transfer ends before that, even by a crash,
 // the mirror's group is unchanged, because nothing refers to the received entries yet.
 //
-// Three things bound a transfer's cost to clients. Transfers have their own class of links
-// (backbone.Transfer). The mirror gives link credit back only once the entries are on its disk, so
-// the leader sends no faster than that disk writes. And the leader's throttle ties the transfer
-// rate to the clients' commit rate. The same throttle limits a Feeder, which reads old log entries
-// for a mirror that is behind but needs no checkpoint.
+// Three things limit how much a transfer slows down clients. Transfers have their own class of links
+// (backbone.Transfer). The mirror returns the link's flow-control credit only once the entries are
+// on its disk, so the leader sends no faster than that disk writes. And the leader's throttle ties
+// the transfer rate to the clients' commit rate. The same throttle limits a Feeder, which reads old
+// log entries for a mirror that is behind but needs no checkpoint.
 //
 // Package cluster passes messages and link events to this package, and calls it at each tick of a
 // group's loop. This package calls the group's loop and its checkpointer (package raftgroup).

@@ -20,8 +20,8 @@ const (
 	messageTimeout = time.Minute
 	// replyPoll is the retry interval for a reply while the link is full.
 	replyPoll = 20 * time.Millisecond
-	// maxLogWrites bounds a transfer's pending log writes, because other users of the log queue
-	// behind them.
+	// maxLogWrites bounds a transfer's pending log writes, because all other writes to the log have to
+	// wait behind them.
 	maxLogWrites = 4
 )
 
@@ -155,7 +155,7 @@ func (s *receiver) receive() (installed bool, err error) {
 	}
 }
 
-// handle processes one message and ensures that consumed is called for it.
+// handle processes one message and ensures that Transfers.consumed is called for it.
 func (s *receiver) handle(m message) (over bool, err error) {
 	if m.kind == kindEntries {
 		return false, s.writeEntries(m)
@@ -177,9 +177,9 @@ func (s *receiver) handle(m message) (over bool, err error) {
 	}
 }
 
-// answerOffer asks raft whether this mirror needs the checkpoint. The answer also carries the
-// commit index in the mirror's log. The leader skips the bodies up to that index, because the
-// mirror has applied those entries and keeps the live ones.
+// answerOffer asks raft whether this mirror needs the checkpoint, and sends the answer to the leader.
+// The answer also carries the commit index in the mirror's log. The leader skips the bodies up to
+// that index, because the mirror has applied those entries and keeps the ones that are still in use.
 func (s *receiver) answerOffer() (needed bool, err error) {
 	type outcome struct {
 		needed bool
@@ -207,8 +207,8 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	return o.needed, nil
 }
 
-// writeEntries hands entries to the log. The link's window is given back when they are on
-// the disk, so that the leader sends no faster than the disk writes.
+// writeEntries hands entries to the log. It frees their space in the link's window only when they are
+// on disk, so that the leader sends no faster than the disk writes.
 func (s *receiver) writeEntries(m message) error {
 	entries, err := parseEntries(m.rest)
 	if err != nil {

@@ -19,7 +19,7 @@ const (
 	// pieceBytes is the target size of a message. A single entry may exceed it.
 	pieceBytes = 256 << 10
 	// answerTimeout is how long a mirror may take to answer an offer or to make room for a message.
-	// installTimeout is how long it may take to install a complete checkpoint.
+	// installTimeout is how long the mirror may take to install a complete checkpoint.
 	answerTimeout  = 30 * time.Second
 	installTimeout = 5 * time.Minute
 	// throttlePoll is how often a sender asks the throttle again.
@@ -68,7 +68,7 @@ func (s *sender) run() {
 	s.state = nil
 	s.replica.loop.Call(func() {
 		s.replica.checkpoints.Node().SnapshotEnded(s.mirror)
-		// Delay a retry even after success: the mirror's raft response may still be in flight.
+		// Delay the next transfer even after a success: the mirror's raft response may still be in flight.
 		s.replica.retry[s.mirror] = s.replica.loop.Now().Add(transferRetry)
 	})
 	if err != nil {
@@ -115,8 +115,8 @@ func (s *sender) transfer() error {
 }
 
 // sendEntries sends the live entries above the given index, up to the checkpoint. It may skip an
-// entry that is released meanwhile. The releasing entry is committed and follows the checkpoint, so
-// the mirror applies it before it could need the body.
+// entry that is released meanwhile, because a later entry has removed its messages. That later entry
+// is committed and follows the checkpoint, so the mirror applies it before it could need the bodies.
 func (s *sender) sendEntries(after uint64) (err error) {
 	entries := s.replica.checkpoints.Log()
 	var piece []byte

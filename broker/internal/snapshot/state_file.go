@@ -35,8 +35,8 @@ func (f *stateFile) write(b []byte) error {
 }
 
 // content returns a reader of the whole file. At EOF the reader returns errCorrupted if the bytes
-// differ from those written. The file is never synced, so on a full disk a write may fail silently
-// in the background.
+// differ from those written. This check is needed because the file is never synced: on a full disk,
+// a write may fail silently in the background.
 func (f *stateFile) content() (io.Reader, error) {
 	_, err := f.file.Seek(0, io.SeekStart)
 	return &checkedReader{in: f.file, want: f.sum}, err

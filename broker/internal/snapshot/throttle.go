@@ -9,17 +9,20 @@ import (
 
 const (
 	// throttleShare is the catch-up rate as a multiple of the clients' commit rate. It must be above
-	// 1, or a mirror would never catch up. It is kept small to protect the clients. Their messages
-	// are written and sent for each mirror anyway, so this share costs them less than 20 %.
+	// 1, or a mirror would never catch up. It is kept small to protect the clients. The leader
+	// already writes each client message and sends it to every mirror, so the added catch-up traffic
+	// costs the clients less than 20 %.
 	throttleShare = 1.5
 	// minThrottleRate is the minimum catch-up rate, in bytes per second.
 	minThrottleRate = 32 << 20
 	// rateWindow is the time over which the rate of commits is measured.
 	rateWindow = 100 * time.Millisecond
-	// maxBurst is how long unused tokens accumulate. It exceeds the interval between raft's requests.
+	// maxBurst is how long unused tokens accumulate. It exceeds the tick interval, at which raft asks
+	// for tokens.
 	maxBurst = 2 * raftgroup.TickInterval
 	// idleTime is how long after the last commit the throttle is lifted. By then either no client is
-	// active, or commits are waiting for the throttled mirror itself. Most disk stalls are shorter.
+	// active, or commits are waiting for the throttled mirror itself. Most disk stalls are shorter
+	// than idleTime, so they don't lift the throttle.
 	idleTime = 500 * time.Millisecond
 )
 
@@ -34,13 +37,13 @@ type throttle struct {
 		commitRate  float64 // bytes a second
 		lastCommit  time.Time
 		tokens      float64   // bytes that may be sent; negative after a large message
-		refilled    time.Time // when tokens was computed
+		refilled    time.Time // when the field "tokens" was last updated
 	}
 }
 
 func newThrottle(now func() time.Time) *throttle { return &throttle{now: now} }
 
-// Committed counts an entry that was committed in a group led here.
+// Committed counts an entry that was committed in a group that this broker leads.
 func (p *throttle) Committed(size int) {
 	now := p.now()
 	p.mu.Lock()
@@ -65,7 +68,7 @@ func (p *throttle) measure(now time.Time) {
 	p.mu.windowStart, p.mu.windowBytes = now, 0
 }
 
-// Take reports whether size bytes may be sent now, and counts them.
+// Take reports whether the given number of bytes may be sent now. If so, it counts them as sent.
 func (p *throttle) Take(size uint64) bool {
 	now := p.now()
 	p.mu.Lock()

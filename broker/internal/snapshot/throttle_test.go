@@ -6,7 +6,7 @@ import (
 )
 
 // throttled simulates mirrors that take all they can, and returns the bytes they get in the last
-// second. commits is the clients' rate in bytes per second.
+// second. The argument "commits" is the clients' rate in bytes per second.
 func throttled(seconds int, commits float64) float64 {
 	now := time.Unix(1000, 0)
 	p := newThrottle(func() time.Time { return now })

@@ -76,8 +76,8 @@ type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
 
-	// The loop owns these fields. behind lists the raft ids of mirrors that need a checkpoint. retry
-	// holds the earliest time for each mirror's next transfer.
+	// The loop owns these fields. The slice "behind" lists the raft ids of mirrors that need a
+	// checkpoint. The map "retry" holds the earliest time for each mirror's next transfer.
 	behind []uint64
 	retry  map[uint64]time.Time
 }
@@ -208,7 +208,8 @@ func (u *Transfers) Writable(name string) {
 	}
 }
 
-// Receive takes a message of the class backbone.Transfer. It only enqueues.
+// Receive takes a message of the class backbone.Transfer. It only enqueues the message; the transfer's
+// goroutine handles it.
 func (u *Transfers) Receive(from string, payload []byte) error {
 	m, err := parseMessage(payload)
 	if err != nil {
@@ -220,7 +221,8 @@ func (u *Transfers) Receive(from string, payload []byte) error {
 	return nil
 }
 
-// enqueue passes a message to its transfer, and reports whether the transfer will call consumed.
+// enqueue passes a message to its transfer. It returns true if the transfer will call u.consumed for
+// the message.
 func (u *Transfers) enqueue(from string, m message) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -244,7 +246,7 @@ func (u *Transfers) enqueue(from string, m message) bool {
 	}
 }
 
-// receive starts an incoming transfer and cancels the group's earlier one. REQUIRES: mu held.
+// receive starts an incoming transfer and cancels the group's earlier transfer. REQUIRES: mu held.
 func (u *Transfers) receive(from string, offer message) bool {
 	r := u.replicas.Get(offer.group)
 	at, err := parseOffer(offer.rest)

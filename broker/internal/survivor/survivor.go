@@ -49,8 +49,8 @@ type Group struct {
 	Queues []string `json:"queues"`
 }
 
-// Open reads a stopped broker's data. name may be empty if the data directory records the
-// broker's name. The directory stays locked until Close.
+// Open reads a stopped broker's data. The argument "name" may be empty if the data directory records
+// the broker's name. The directory stays locked until Close.
 func Open(data, name string) (*Survivor, error) {
 	found, err := log.Describe(filepath.Join(data, "log"))
 	if err != nil {
@@ -130,9 +130,9 @@ func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.
 	return state, last, err
 }
 
-// Begin turns the survivor into a new cluster of one broker, which others can join. backbone is its
-// address for other brokers; "" keeps the old address. If Begin is interrupted, it must be called
-// again before the broker starts.
+// Begin turns the survivor into a new cluster of one broker, which others can join. The argument is
+// the survivor's address for other brokers; "" keeps the old address. If Begin is interrupted, it
+// must be called again before the broker starts.
 func (s *Survivor) Begin(backbone string) error {
 	members, err := s.layout.Survivor(backbone)
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Survivor) Begin(backbone string) error {
 }
 
 // takeOverGroup makes the local copy the only voter of a queue group. If there is no local copy, it
-// recreates the group's queues empty.
+// recreates the group's queues without messages.
 func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	apply := func(m *queue.Machine, index uint64, payload []byte) error {
 		return m.Apply(index, payload, new(queue.Effects))
@@ -175,7 +175,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
 			}
 		}
-		last = s.promises.Of(id) // Start where a dropped copy ended, or the node would wait to catch up to there.
+		last = s.promises.Of(id) // If this broker once dropped a copy, start at that copy's last position. Otherwise raft would wait to catch up to it.
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
 		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err

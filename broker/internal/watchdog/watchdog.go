@@ -24,16 +24,17 @@ type Watchdog struct {
 	log       *log.Log
 	directory string
 	spawn     func(func()) bool
-	diskProbe chan struct{} // closed when the last test write has finished
+	diskProbe chan struct{} // closed when the last probe, a small write to the disk, has finished
 }
 
-// New returns a watchdog for the log in the given directory. spawn runs its test writes.
+// New returns a watchdog for the log in the given directory. The watchdog calls spawn to run its disk
+// probes in the background.
 func New(l *log.Log, directory string, spawn func(func()) bool) *Watchdog {
 	return &Watchdog{log: l, directory: directory, spawn: spawn}
 }
 
 // Check returns an error if a loop doesn't answer before ctx ends, or if the log doesn't write its
-// pending entries. It returns nil while the disk hangs.
+// pending entries. It returns nil while the disk hangs, because a restart would not help then.
 func (w *Watchdog) Check(ctx context.Context, loops ...*raftgroup.Loop) error {
 	if err := w.findStuck(ctx, loops); err != nil && w.diskAnswers() {
 		return err
@@ -46,7 +47,7 @@ func (w *Watchdog) findStuck(ctx context.Context, loops []*raftgroup.Loop) error
 	for k, l := range loops { // Ask all loops before waiting for any.
 		answers[k] = make(chan struct{})
 		if !l.CallUrgent(func() { close(answers[k]) }) {
-			close(answers[k]) // The loop has ended: Failed reports it, or the broker is stopping.
+			close(answers[k]) // The loop has ended. Either Broker.Failed reports its error, or the broker is stopping.
 		}
 	}
 	for k, l := range loops {

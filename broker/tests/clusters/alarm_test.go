@@ -9,7 +9,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// A starting broker receives replicated entries before it serves clients.
+// A starting broker must announce its alarm, because it receives replicated entries even before it
+// serves clients.
 func TestStartingBrokerAnnouncesItsAlarm(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5)
@@ -28,7 +29,7 @@ func TestStartingBrokerAnnouncesItsAlarm(t *testing.T) {
 		}
 		ended <- err
 	}()
-	c.Eventually("b2's alarm", func() bool { return c.Member("b1", "b2").Alarm == "low on disk" })
+	c.Eventually("b1 to learn of b2's alarm", func() bool { return c.Member("b1", "b2").Alarm == "low on disk" })
 	cancel()
 	if <-ended == nil {
 		t.Error("the start succeeded with two of five brokers, want an error")

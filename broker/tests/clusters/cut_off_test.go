@@ -87,7 +87,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 }
 
 // Regression: a broker that was stopped while waiting for the others warned of unfinished work in
-// every group, although it never had clients.
+// every group, although the broker had never served a client.
 func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
@@ -105,7 +105,7 @@ func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 	if err == nil {
 		t.Fatal("Start succeeded without a majority")
 	}
-	// A loaded machine adds warnings about pauses.
+	// On a loaded machine, the broker also logs warnings about pauses of its process.
 	if said := warnings.String(); strings.Count(said, "\n") != 1+strings.Count(said, "stood still") || !strings.Contains(said, "clients are refused") {
 		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
 	}

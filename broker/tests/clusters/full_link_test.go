@@ -10,8 +10,8 @@ import (
 )
 
 // Clients of a mirror may have far more in flight than the link to the leader holds, so submissions
-// must wait for room. Regression: the link refused them, the gateway resent them all, and this
-// repeated for ever.
+// must wait for room. Regression: the link refused the submissions, the gateway resent them all, and
+// this repeated for ever.
 func TestMessagesWaitWhileALinkIsFull(t *testing.T) {
 	t.Parallel()
 	const clients, publishes = 3, 30

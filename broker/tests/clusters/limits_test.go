@@ -28,7 +28,7 @@ func TestConnectionAndChannelLimitsAreClusterWide(t *testing.T) {
 			}
 			return true
 		case !errors.As(err, &refusal) || refusal.Code != 530 || !strings.Contains(refusal.Reason, "limit (2) is reached"):
-			t.Fatal(err)
+			t.Fatalf("Dial returned %v, want success or a 530 refusal about the limit", err)
 		}
 		return false
 	}

@@ -6,7 +6,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// All brokers stop, which writes checkpoints.
+// Each broker writes checkpoints when it stops, so the producers are restored from checkpoints.
 func TestAClusterRemembersProducersOverARestart(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)

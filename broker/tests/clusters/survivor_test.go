@@ -43,7 +43,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		has[id] = c.HasCopy("b1", id)
 	}
 	if len(has) != 3 || !has[1] && !has[2] && !has[3] || has[1] && has[2] && has[3] {
-		t.Fatalf("b1 has copies of %v, want some but not all of the 3 groups", has)
+		t.Fatalf("by group, whether b1 has a copy: %v; want copies of some but not all of the 3 groups", has)
 	}
 	c.Stop("b1", "b2", "b3")
 
@@ -55,7 +55,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	}
 	lacks, err := b1.Lacks(b2)
 	if missing := slices.IndexFunc(b1.Groups, func(g broker.SurvivingGroup) bool { return !g.Has }); err != nil || !slices.Contains(lacks, uint32(missing)) || len(b1.Groups[missing].Queues) == 0 {
-		t.Errorf("b1 lacks %v of %+v (error: %v), want the group that it has no copy of", lacks, b1.Groups, err)
+		t.Errorf("Lacks returned the groups %v for the copies %+v (error: %v), want the group that b1 has no copy of", lacks, b1.Groups, err)
 	}
 	if err := errors.Join(b1.Begin(""), b2.Close()); err != nil {
 		t.Fatal(err)
@@ -115,12 +115,12 @@ func TestOpenSurvivorExplainsRefusals(t *testing.T) {
 	}
 	cluster.Stop("b1", "b2", "b3")
 	if _, err := broker.OpenSurvivor(cluster.Configs["b1"].Data, "b9"); err == nil || !strings.Contains(err.Error(), `no broker "b9": there are b1, b2, b3`) {
-		t.Error(err)
+		t.Errorf("OpenSurvivor with an unknown name returned %v, want an error that lists the brokers", err)
 	}
 }
 
-// The members in the data directory lag behind the topology. The lag can be seconds while a removed
-// broker may still vote.
+// The list of members in the data directory lags behind the list in the topology. The lag can last
+// for seconds, for example while a removed broker may still vote.
 func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
@@ -159,8 +159,8 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	}
 }
 
-// The survivor dropped its copy of a group and then got it back. The other brokers were lost before
-// the copy had caught up.
+// The survivor dropped its copy of a group, and was later assigned a copy of that group again. The
+// other brokers were lost before the new copy had caught up.
 func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
@@ -183,7 +183,7 @@ func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	bt.Confirming(t, c.Address("b1")).ExpectQueue("q", "1")
 }
 
-// Together the lost brokers are a majority of the abandoned cluster.
+// The lost brokers are refused even if they return together as a majority of the abandoned cluster.
 func TestReturningMajorityOfLostBrokersIsRefused(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

@@ -48,8 +48,8 @@ func bodiesOf(all []bt.Message) (bodies []string) {
 	return bodies
 }
 
-// Each group has one copy, so two of the three groups are read from other brokers. The target
-// cluster has a different size.
+// Each group has one copy, so the backup reads two of the three groups from other brokers. The backup
+// is restored into a cluster of a different size.
 func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 3, 1 })
@@ -128,17 +128,17 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	restored := bt.OpenChannel(t, bt.Dial(t, other.Address("b1")))
 	plain := drainQueue(t, restored, "plain")
 	if len(plain) != 8 || !reflect.DeepEqual(plain[0], bt.Message{Publishing: full, Exchange: "x", Key: "some.key"}) || !bytes.Equal(plain[7].Body, large) || plain[1].Expiration != "7200000" {
-		t.Errorf(bt.BrokenPromise+"queue plain has %d messages, the first is %+v; want the 8 published messages unchanged", len(plain), plain[0])
+		t.Errorf(bt.BrokenPromise+"queue 'plain' has %d messages, the first is %+v; want the 8 published messages unchanged", len(plain), plain[0])
 	}
 	ranked := drainQueue(t, restored, "ranked")
 	if bodies := bodiesOf(ranked); !slices.Equal(bodies, []string{"2", "5", "1", "4", "0", "3"}) || !ranked[0].Redelivered {
-		t.Errorf(bt.BrokenPromise+"queue ranked has %q, the first is redelivered: %v; want 2 5 1 4 0 3 and true", bodies, ranked[0].Redelivered)
+		t.Errorf(bt.BrokenPromise+"queue 'ranked' has %q, the first is redelivered: %v; want 2 5 1 4 0 3 and true", bodies, ranked[0].Redelivered)
 	}
 	if all := drainQueue(t, restored, "full"); len(all) != 2 || !all[0].Redelivered {
-		t.Errorf(bt.BrokenPromise+"queue full has %+v, want 2 messages, the first redelivered", all)
+		t.Errorf(bt.BrokenPromise+"queue 'full' has %+v, want 2 messages, the first redelivered", all)
 	}
 	if all := drainQueue(t, restored, "aging"); len(all) != 1 || string(all[0].Body) != "to two" {
-		t.Errorf(bt.BrokenPromise+"queue aging has %+v, want only the message 'to two'", all)
+		t.Errorf(bt.BrokenPromise+"queue 'aging' has %+v, want only the message 'to two'", all)
 	}
 
 	// Restore a single queue into the cluster that has the other queues.
@@ -147,13 +147,13 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 		t.Errorf("restoring one queue answered %s, want 6 messages and no users", answer)
 	}
 	if answer := bt.RestoreTo(t, target, "", saved, 409); !strings.Contains(answer, `queue \"ranked\" in vhost \"/\" has 6 messages`) {
-		t.Errorf("restoring into a non-empty queue answered %s, want a refusal that names it", answer)
+		t.Errorf("restoring into a non-empty queue answered %s, want a refusal that names the queue", answer)
 	}
 	if answer := bt.RestoreTo(t, target, "?append=true&vhost=%2f&queue=ranked", saved, 200); !strings.Contains(answer, `"messages":6,`) {
 		t.Errorf("an appending restore answered %s, want 6 messages", answer)
 	}
 	if all := drainQueue(t, restored, "ranked"); len(all) != 12 {
-		t.Errorf(bt.BrokenPromise+"queue ranked has %d messages, want 12", len(all))
+		t.Errorf(bt.BrokenPromise+"queue 'ranked' has %d messages, want 12", len(all))
 	}
 }
 
@@ -189,8 +189,8 @@ func TestConflictingRestoreChangesNothing(t *testing.T) {
 	}
 }
 
-// A restore that finds damage deletes the queues that it created, so it can be retried with an
-// intact file.
+// If a restore finds damage in the backup, it deletes the queues that it created. So the restore can
+// be retried with an intact file.
 func TestFailedRestoreCanBeRetried(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1)
@@ -267,7 +267,7 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 		queues := numbersIn(t, bt.BackupOf(t, c.Brokers[c.Names[round%3]], ""))
 		taken, kept := queues["taken"], queues["kept"]
 		if len(kept) < atLeast || len(kept) < last || len(kept) > 0 && kept[0] != 0 {
-			t.Errorf(bt.BrokenPromise+"queue kept has %d messages, want at least the %d confirmed before the backup", len(kept), atLeast)
+			t.Errorf(bt.BrokenPromise+"queue 'kept' has %d messages, want at least the %d confirmed before the backup", len(kept), atLeast)
 		}
 		if len(taken) > 0 && taken[len(taken)-1] != len(kept)-1 {
 			t.Errorf(bt.BrokenPromise+"one queue ends with message %d and the other with %d, want the same", taken[len(taken)-1], len(kept)-1)

@@ -126,7 +126,7 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 	}
 	bt.Request(t, c.Brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	c.Stop(names...)
-	c.Start(names...) // Only transient objects are recreated after a restart.
+	c.Start(names...) // If the file is unchanged, a restart recreates only its transient objects.
 	bt.Request(t, c.Brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	if ask("app:second", "GET", "queues/%2f/b", "", 200); has("a") {
 		t.Error("unchanged definitions were applied again")

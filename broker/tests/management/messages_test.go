@@ -64,7 +64,7 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 		}
 		want := []string{"unacknowledged a string 1 false", "ready b string 1 false", "ready /wA= base64 2 false", "ready ééééé string 200 false"}
 		if !slices.Equal(shown, want) || all.Next != nil || all.Looked != 4 {
-			t.Errorf("browsing at %s shows %q, want %q; the whole answer is %+v", name, shown, want, all)
+			t.Errorf("browsing on broker %s shows %q, want %q; the whole answer is %+v", name, shown, want, all)
 		}
 		first := look("?count=2")
 		if len(first.Messages) != 2 || first.Next == nil {
@@ -79,7 +79,7 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 	}
 	bt.Must(t, held.Nack(false, true))
 	if got := drainQueue(t, ch, "q"); fmt.Sprint(bodiesOf(got[:2]), got[0].Redelivered, got[1].Redelivered) != "[a b] true false" {
-		t.Errorf(bt.BrokenPromise+"the queue has %v, want a (redelivered) and then b", got)
+		t.Errorf(bt.BrokenPromise+"the queue has %v, want the message 'a' (redelivered) and then 'b'", got)
 	}
 	b := c.Brokers[leader]
 	bt.Request(t, b, bt.Guest, "PUT", "users/m", `{"password":"m","tags":"monitoring"}`, 201)
@@ -90,8 +90,8 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 	}
 }
 
-// Dead letters go back to the queue where they died, with their original routing. Messages without
-// such a queue stay in the dead-letter queue.
+// A retry moves each dead letter back to the queue where it died, with its original routing. A message
+// stays in the dead-letter queue if it never died, or if its original queue no longer exists.
 func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
@@ -143,14 +143,15 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 		t.Errorf("moving a message by id returned %+v, want 1 moved", done)
 	}
 	if got := drainQueue(t, ch, "two"); len(got) != 1 || got[0].Key != "dead" || string(got[0].Body) != "never died" {
-		t.Errorf(bt.BrokenPromise+"queue two has %v, want only the moved message, with its key", got)
+		t.Errorf(bt.BrokenPromise+"queue 'two' has %v, want only the moved message, with its routing key", got)
 	}
 	for body, code := range map[string]int{`{}`: 400, `{"to":"none"}`: 404, `{"to":"dead"}`: 400, `{"to":"two","ids":["x"]}`: 400} {
 		bt.Request(t, c.Brokers["b2"], bt.Guest, "POST", "queues/%2f/dead/messages/move", body, code)
 	}
 }
 
-// Any publisher can forge an x-death header, so a retry must require the right to publish.
+// A retry routes a message by its x-death header, which any publisher can forge. So a retry must
+// require the right to publish.
 func TestRetryingNeedsTheRightToPublish(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -239,7 +240,7 @@ func TestMovedMessagesArriveOnceAcrossLeaderChanges(t *testing.T) {
 	go func() { moved <- bt.MoveAll(t, c.Brokers["b1"], "from", "to") }()
 	for i := range 12 { // Keep changing the leaders of both groups.
 		for group := range 2 {
-			bt.Try(t, c.Brokers["b1"], bt.Guest, "POST", "cluster/transfer", fmt.Sprintf(`{"group":%d,"to":%q}`, group+1, c.Names[(i+group)%3])) // The target may already be the leader.
+			bt.Try(t, c.Brokers["b1"], bt.Guest, "POST", "cluster/transfer", fmt.Sprintf(`{"group":%d,"to":%q}`, group+1, c.Names[(i+group)%3])) // Ignore a refusal: the target may already be the leader.
 		}
 	}
 	<-moved

@@ -82,7 +82,7 @@ func TestAlivenessCheckFailsWithoutConfirm(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.PublishTimeout, c.AckQuorum = 300*time.Millisecond, "all" })
 	leader := c.PreferredLeader(bt.FirstGroup)
-	c.Eventually("a confirm within the short timeout", func() bool {
+	c.Eventually("the aliveness test to pass within the short publish timeout", func() bool {
 		code, _ := bt.Try(t, c.Brokers[leader], bt.Guest, "GET", "aliveness-test/%2f", "")
 		return code == 200
 	})
@@ -121,7 +121,7 @@ const (
 	operatorPolicy = `{"value":{"pattern":"^orders","definition":{"max-length":2},"priority":0,"apply-to":"queues"},"vhost":"shop","component":"operator_policy","name":"cap"}`
 )
 
-// A parameter that is only stored, limits, and a topic permission.
+// A parameter that the broker stores but does not use, some limits, and a topic permission.
 const (
 	shovel          = `{"value":{"src-uri":"amqp://","src-queue":"orders"},"vhost":"shop","component":"shovel","name":"away"}`
 	shopLimits      = `{"value":{"max-queues":1},"vhost":"shop","component":"vhost-limits","name":"limits"}`
@@ -130,8 +130,8 @@ const (
 	guestLimits     = `"limits":{"max-channels":1000}`
 )
 
-// rabbitDefinitions returns a RabbitMQ export with policies, parameters and a changed password for
-// guest.
+// rabbitDefinitions returns a RabbitMQ export with the given policies and parameters. The export also
+// changes the password of the user guest.
 func rabbitDefinitions(policies, parameters string) string {
 	return `{"rabbit_version":"3.10.8","rabbitmq_version":"3.10.8","product_name":"RabbitMQ","product_version":"3.10.8",
 "users":[{"name":"guest","password_hash":"tYtYTgJq5nxlHzUmN1FXSbvBVMF+a65Rp8D+cqoRXXGiA57B","hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],` + guestLimits + `}],
@@ -186,7 +186,8 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 	if got := bt.Request(t, b, guest, "GET", "definitions/copy", "", 200); got != shop {
 		t.Errorf("the copy's definitions are %s, want %s", got, shop)
 	}
-	// An import raises limits before it creates queues. No limit locks out an administrator.
+	// An import raises limits before it creates queues. A connection limit of 0 does not keep an
+	// administrator from importing.
 	bt.Request(t, b, guest, "PUT", "vhost-limits/copy/max-connections", `{"value":0}`, 204)
 	larger := strings.Replace(strings.Replace(shop, `"queues":[`, `"queues":[{"name":"more","durable":true},`, 1), `"max-queues":1`, `"max-queues":2`, 1)
 	bt.Request(t, b, guest, "POST", "definitions/copy", larger, 204)
@@ -250,7 +251,7 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 		t.Errorf("the queue is %+v, want details of 3 consumers", queue)
 	}
 	if node := bt.Request(t, at, bt.Guest, "GET", "nodes/"+names[0], "", 200); !strings.Contains(node, `"goroutines"`) {
-		t.Errorf("the other node is %s, want it to include goroutines", node)
+		t.Errorf("the API describes the other broker as %s, want the field goroutines in it", node)
 	}
 	for _, one := range connections {
 		path := "connections/" + url.PathEscape(one.Name)

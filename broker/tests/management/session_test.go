@@ -9,8 +9,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// A login session from one broker is valid on all brokers, even for requests that run over AMQP. It
-// also ends on all of them.
+// A login session from one broker is valid on all brokers, even for HTTP requests that the broker
+// carries out over AMQP. When the session ends, it ends on all brokers.
 func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
@@ -58,7 +58,7 @@ func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 		everywhere := func(when string, want int) {
 			for name, b := range c.Brokers {
 				if a := request(b, "GET", "whoami", "", session...); a.StatusCode != want {
-					t.Errorf(bt.BrokenPromise+"whoami at %s, %s %s: got %s, want %d", name, when, how, a.Status, want)
+					t.Errorf(bt.BrokenPromise+"whoami on broker %s, %s %s: got %s, want %d", name, when, how, a.Status, want)
 				}
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// While clients publish, a broker is drained, stopped, started and given its share again. Then it
-// is removed. It can't start with its old data, and joins again with an empty directory.
+// While clients publish, a broker is drained, stopped, started and given its share of copies again.
+// Then it is removed. It can't start with its old data, and joins again with an empty directory.
 func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
@@ -29,7 +29,8 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 			sent++
 		}
 	}
-	// under calls do between publishes, then waits until done is true and all publishes are confirmed.
+	// The helper "under" makes a change under load: it calls the function "do" between publishes. It
+	// then waits until the function "done" returns true and all publishes are confirmed.
 	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
 		t.Helper()
 		first := uint64(sent + 1)
@@ -109,7 +110,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
-	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // b2 and b3 prefer each other as leaders.
+	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // In this order, b2 and b3 would each hand leadership to the other first.
 	c.Post("b1", "drain", httpapi.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
 	c.Post("b1", "drain", httpapi.Member{Broker: "b2"}, 200)
@@ -119,7 +120,7 @@ func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	p.Publish("", "q", "all three are up to date")
 	p.ExpectAck(1)
 	if c.Member("b1", "b2").MayStop {
-		t.Error("b2 is reported as safe to stop, want it to wait while b3 is drained")
+		t.Error("b2 is reported as safe to stop, want it reported as unsafe while b3 is drained")
 	}
 	c.Post("b1", "undrain", httpapi.Member{Broker: "b3"}, 200)
 	c.Eventually("b2 to be drained", func() bool { return c.Member("b1", "b2").MayStop })

@@ -24,7 +24,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	c.Start("b1")
 	c.Eventually("b1 and b2 to have 4 queue groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
 	p := bt.Confirming(t, c.Address("b2"))
-	c.Leader(bt.FirstGroup + 3) // New queues need the group to have a leader.
+	c.Leader(bt.FirstGroup + 3) // A group gets new queues only once it has a leader.
 	for n := range 8 {
 		p.Declare(fmt.Sprint(n), bt.DurableQueue)
 		p.Publish("", fmt.Sprint(n), "1")
@@ -41,7 +41,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 		}
 	}
 	if groups("b3") != 4 || len(used) != 4 {
-		t.Errorf("%d groups, queues are in %v; want 4 groups, all used", groups("b3"), used)
+		t.Errorf("b3 has %d groups, and the queues are in the groups %v; want 4 groups, all used", groups("b3"), used)
 	}
 	for id := range used {
 		if !c.HasCopy("b3", id) {
@@ -50,8 +50,8 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	}
 }
 
-// The only copy moves away from the group's founder and back. The founder's log is then empty, and
-// must not be mistaken for the group's log.
+// A group's only copy moves away from the broker that founded the group, and then back. That broker's
+// log is then empty, and must not be mistaken for the group's log.
 func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Copies = 1 })

@@ -81,10 +81,10 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 		}
 	}
 	if m := c.Status("b1"); m.Copies != 1 || len(m.Groups) != 3 || m.Brokers[0].Address != at {
-		t.Errorf("the members are %+v, want 1 copy, 3 groups and the new backbone address", m)
+		t.Errorf("the cluster's status is %+v, want 1 copy, 3 groups and the new backbone address", m)
 	}
 	c.Stop("b1")
-	c.Start("b1") // With its old flags.
+	c.Start("b1") // b1 starts with its old flags.
 	if reason := c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: secret}, 409); !strings.Contains(reason, "already in a cluster") {
 		t.Error("the broker is standalone again after a restart, want it still in a cluster")
 	}

@@ -36,7 +36,7 @@ func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
 	c.Stop("b2")
 	c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be removed", func() bool { return c.IsRemoved("b3", "b1") })
-	old := c.Brokers["b3"] // It may still be running.
+	old := c.Brokers["b3"] // The removed broker may still be running.
 	joinAgain(c, "b3")
 	if err := <-old.Failed(); !errors.Is(err, broker.ErrRemoved) {
 		t.Errorf("the first b3 stopped with %v, want ErrRemoved", err)

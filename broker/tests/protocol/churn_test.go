@@ -45,9 +45,9 @@ func (l *ledger) confirm(body string) {
 	l.confirmed[body] = true
 }
 
-// TestChurnLosesAndDoublesNothing lets consumers do everything that they may (ack one or many,
-// requeue, recover, cancel, close the channel, drop the connection) while publishers publish to
-// queues of several groups. In the end every confirmed message must have been acked exactly once.
+// TestChurnLosesAndDoublesNothing publishes to queues of several groups. Meanwhile the consumers do
+// everything that AMQP allows: they ack one or many, requeue, recover, cancel, close the channel and
+// drop the connection. In the end every confirmed message must have been acked exactly once.
 func TestChurnLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
@@ -139,7 +139,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 	return nil
 }
 
-// testSeed, if it is not 0, replays the run that had this seed.
+// testSeed replays an earlier run if it is set to that run's seed. 0 selects a new seed.
 var testSeed uint64
 
 // drain consumes all remaining messages.

@@ -31,7 +31,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	client.Publish("", "rpc", "own", func(_ *amqp.BasicPublish, p *amqp.Properties) { p.ReplyTo = "mine" })
 	bt.Receive[*amqp.BasicDeliver](server, 1)
 	if p, _ = server.Content(); p.ReplyTo != "mine" {
-		t.Errorf(bt.BrokenPromise+"reply_to became %q, want mine", p.ReplyTo)
+		t.Errorf(bt.BrokenPromise+"reply_to became %q, want 'mine'", p.ReplyTo)
 	}
 
 	for _, passive := range []bool{false, true} {
@@ -49,7 +49,8 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	server.Content()
 	server.ExpectAck(2)
 
-	// Cancelling removes the requester's reply name. The requester may then consume again.
+	// Cancelling the consumer removes the reply name, which the broker had put into reply_to. The
+	// requester may then consume again.
 	bt.Call[*amqp.BasicCancelOk](client, &amqp.BasicCancel{ConsumerTag: "answers"})
 	nobodyWaits(t, address, name)
 	server.Publish("", name, "late", bt.Mandatory)
@@ -97,7 +98,7 @@ func TestBehaviour22DirectReplyToRefusals(t *testing.T) {
 	name := bt.ExpectRequest(server, "ask")
 	missing := func(name string) string { return "NOT_FOUND - no queue '" + name + "' in vhost '/'" }
 	for _, c := range []struct {
-		do   amqp.Method // nil: publish a request
+		do   amqp.Method // the method to send; nil means that the test publishes a request
 		code uint16
 		text string
 	}{
