@@ -29,7 +29,7 @@ func (e *endless) Read(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// receive reads the frames of one hotTraffic result, as a broker does.
+// receive reads the six frames that hotTraffic returns, as a broker does.
 func receive(t testing.TB, reader *Reader) (bytesSeen int) {
 	for range 6 {
 		frame, err := reader.Next()

@@ -2,8 +2,9 @@ package amqp
 
 import "sync"
 
-// bufferSizes are the sizes of the readers' buffers. The largest holds a frame of the default
-// frame_max (131072, plus eight tolerated octets), rounded up to 17 allocator pages.
+// bufferSizes are the sizes of the readers' buffers. A buffer's tier is its index here. The largest
+// holds a frame of the default frame_max (131072) plus the eight extra octets that the reader
+// tolerates. That size is rounded up to 17 allocator pages.
 var bufferSizes = [...]int{4 << 10, 32 << 10, 136 << 10}
 
 const largestTier = len(bufferSizes) - 1
@@ -25,7 +26,7 @@ func takeBuffer(tier int) *buffer {
 }
 
 // larger returns a buffer of the next tier, or of twice b's size if there is no next tier. Only
-// connections with a frame_max above the default need the latter.
+// connections with a frame_max above the default outgrow the largest tier.
 func (b *buffer) larger() *buffer {
 	if b.tier < largestTier {
 		return takeBuffer(b.tier + 1)
@@ -33,7 +34,7 @@ func (b *buffer) larger() *buffer {
 	return &buffer{make([]byte, 2*len(b.bytes)), largestTier + 1}
 }
 
-// give returns b to its pool. Nothing may alias it any more.
+// give returns b to its pool. The caller must keep no slice of b's memory.
 func (b *buffer) give() {
 	if b.tier <= largestTier {
 		bufferPools[b.tier].Put(b)

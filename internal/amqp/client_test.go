@@ -13,8 +13,8 @@ import (
 )
 
 // These tests check the codec against another implementation. An amqp091-go client talks over a
-// pipe to a server built from this package. They exchange random values of every kind, and each
-// side must decode what the other sent.
+// pipe to a server built from this package. The two sides exchange random values of every kind, and
+// each side must decode what the other sent.
 
 func TestAMQP091AndThisCodecUnderstandEachOther(t *testing.T) {
 	seed := rand.Uint64()
@@ -78,7 +78,7 @@ func converse(t *testing.T, seed uint64) {
 	}
 }
 
-// declare sends random arguments with each method that takes arguments.
+// declare calls each method that has an arguments table, with a random table.
 func declare(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Channel) {
 	t.Helper()
 	arguments := smallTable(r)
@@ -170,7 +170,7 @@ func exchangeMessages(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Chan
 			compareMessage(t, said, d)
 		}
 		if c := <-confirms; c.DeliveryTag != tag || c.Ack != (tag%3 != 0) {
-			t.Errorf("the confirm is %+v, want tag %d, nacked only if it is a multiple of 3", c, tag)
+			t.Errorf("the confirm is %+v, want tag %d, with a nack only if the tag is a multiple of 3", c, tag)
 		}
 	}
 }

@@ -32,9 +32,9 @@
 //
 // Slow-path methods are structs with Parse and Append (methods_gen.go, generated from the
 // specification's XML). The methods on the publish and deliver paths also have views, whose fields
-// alias the frame, and Append functions that take bytes. Neither allocates.
+// alias the frame, and Append functions that take bytes. These views and functions don't allocate.
 //
-// Malformed input yields an *Error with the reply code to close with, and never a panic. Encoding
+// Malformed input never causes a panic. It yields an *Error with the reply code for the close. Encoding
 // has preconditions instead of errors, because the broker checks all data when it arrives. For
 // example, encoding a short string longer than 255 bytes panics.
 package amqp

@@ -13,8 +13,8 @@ const maxReplyText = 255
 // constructor: NotFound, PreconditionFailed and so on.
 type Error struct {
 	Code uint16
-	// Text begins with the code's name, as RabbitMQ's do: "NOT_FOUND - no
-	// queue 'q' in vhost '/'". Invariant: at most 255 bytes.
+	// Text begins with the code's name, as RabbitMQ's texts do:
+	// "NOT_FOUND - no queue 'q' in vhost '/'". Invariant: at most 255 bytes.
 	Text string
 	// Class and Method identify the method that caused the error. They are 0 if no method did.
 	Class, Method uint16
@@ -27,15 +27,15 @@ type Error struct {
 // Error returns the code and the text.
 func (e *Error) Error() string { return fmt.Sprintf("%d %s", e.Code, e.Text) }
 
-// At returns a copy of e that names the method at fault.
+// At returns a copy of e that records which method caused the error.
 func (e *Error) At(id MethodID) *Error {
 	c := *e
 	c.Class, c.Method = id.Class(), id.Method()
 	return &c
 }
 
-// OnConnection returns a copy of e that closes the connection, for errors on
-// channel 0 (a refused login is 403, which elsewhere closes a channel).
+// OnConnection returns a copy of e that closes the connection. Use it for errors on channel 0. For
+// example, a refused login has code 403, which on any other channel closes only that channel.
 func (e *Error) OnConnection() *Error {
 	c := *e
 	c.Connection = true

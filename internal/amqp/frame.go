@@ -9,8 +9,8 @@ const (
 	contentHeadLen = 12 // class, weight and body size
 )
 
-// ProtocolHeader opens a connection. A server that receives a different header replies with this
-// one and closes the socket.
+// ProtocolHeader opens a connection. A server that receives a different header replies with
+// ProtocolHeader and closes the socket.
 const ProtocolHeader = "AMQP\x00\x00\x09\x01"
 
 // Frame is a frame as Reader.Next returns it. Payload aliases the reader's

@@ -9,9 +9,10 @@ import (
 	"testing"
 )
 
-// Input that decodes must encode back to the same bytes. Some values have several encodings: the
-// order and repetition of table keys, types l and L, true values other than 1, unused bits and
-// reserved fields. For these, a second round trip must change neither the value nor the bytes.
+// Input that decodes must encode back to the same bytes. The exception is values that have several
+// encodings, which differ in the order and repetition of table keys, the types l and L, the byte for
+// true, unused bits or reserved fields. For such values, a second round trip must change neither the
+// value nor the bytes.
 
 func FuzzTable(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 1))
@@ -28,7 +29,7 @@ func FuzzTable(f *testing.F) {
 		RawTable(b).Lookup("k")
 		if err != nil {
 			if !errors.Is(err, ErrTable) {
-				t.Fatal(err)
+				t.Fatalf("ParseTable returned %v, want ErrTable", err)
 			}
 			return
 		}
@@ -137,7 +138,7 @@ func FuzzMethod(f *testing.F) {
 	})
 }
 
-// compareViews checks that each view parses like its method struct.
+// compareViews checks that each view parses the input to the same values as its method struct.
 func compareViews(t *testing.T, b []byte) {
 	t.Helper()
 	id, arguments, err := CutMethod(b)

@@ -92,7 +92,7 @@ func TestBytesOfMethodsThatClientsSend(t *testing.T) {
 }
 
 func TestReservedFieldsAndUnusedBitsOfClientsAreIgnored(t *testing.T) {
-	var open ConnectionOpen // in AMQP 0-8, reserved-1 was capabilities and reserved-2 was insist
+	var open ConnectionOpen // In AMQP 0-8, reserved-1 was the field "capabilities" and reserved-2 was "insist".
 	if err := open.Parse([]byte("\x01/\x04caps\x01")); err != nil || open.VirtualHost != "/" {
 		t.Errorf("got %+v, %v; want vhost /", open, err)
 	}

@@ -144,7 +144,7 @@ func (p *peer) publish(channel uint16, m *BasicPublish) error {
 	p.tags++
 	raw := c.raw
 	if p.tags%2 == 0 {
-		raw = c.properties.Append(nil) // re-encode them, as code that changes properties would
+		raw = c.properties.Append(nil) // Encode the properties again, as code that changes them would.
 	}
 	var out []byte
 	switch c.key {

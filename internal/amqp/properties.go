@@ -2,10 +2,10 @@ package amqp
 
 import "encoding/binary"
 
-// ParseHeader decodes a content header's payload. properties aliases the rest of the payload: flags
-// and values. ParseHeader validates them fully, so that consumers can decode them, but allocates
-// nothing. The error is an *Error: 501 for a short payload, 505 for a class without content, 502
-// for malformed properties.
+// ParseHeader decodes a content header's payload. The result "properties" aliases the rest of the
+// payload: the property flags and values. ParseHeader validates them fully, so that consumers can
+// decode them, but it allocates nothing. The error is an *Error: 501 for a short payload, 505 for a
+// class without content, 502 for malformed properties.
 func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []byte, err error) {
 	if len(payload) < contentHeadLen+2 {
 		return 0, 0, nil, FrameError("content header frame of %d octets", len(payload))
@@ -25,8 +25,8 @@ func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []by
 	return class, binary.BigEndian.Uint64(payload[4:]), properties, nil
 }
 
-// Parse decodes flags and values, which must fill properties. The error is
-// an *Error, 502.
+// Parse decodes the property flags and values. No bytes may follow them. The error is an *Error with
+// code 502.
 func (m *Properties) Parse(properties []byte) error {
 	*m = Properties{}
 	d := decoder{rest: properties}

@@ -70,7 +70,7 @@ func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 	}
 	if ok {
 		if got, err := headers.Parse(); err != nil || len(got) != len(p.Headers) {
-			t.Fatalf("headers %v, %v, want %v", got, err, p.Headers)
+			t.Fatalf("parsing the headers returned %v, %v; want %v", got, err, p.Headers)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestMalformedHeadersAreRefused(t *testing.T) {
 		"half a timestamp":      {header([]byte("\x00\x40\x00\x00\x00\x00"), 0), CodeSyntaxError},
 	} {
 		if _, _, _, err := ParseHeader(c.payload); !isCode(err, c.code) {
-			t.Errorf("%s: %v, want code %d", name, err, c.code)
+			t.Errorf("%s: ParseHeader returned %v, want code %d", name, err, c.code)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 			back = append(back, frame.Payload...)
 		}
 		if reader.Buffered() || !bytes.Equal(back, body) {
-			t.Errorf("frame max %d: got extra frames or a different body", c.frameMax)
+			t.Errorf("frame max %d: got extra frames or a different body, want exactly the body's frames", c.frameMax)
 		}
 	}
 	if got := AppendContent(nil, 1, 4096, []byte{0, 0}, nil); len(got) != 22 {

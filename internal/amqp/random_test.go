@@ -28,8 +28,8 @@ func randomTable(r *rand.Rand, depth int) Table {
 	return t
 }
 
-// randomField makes a value of any type that a table can hold; floats are
-// never NaN, which is not equal to itself.
+// randomField makes a value of any type that a table can hold. Floats are never NaN, because NaN is
+// not equal to itself.
 func randomField(r *rand.Rand, depth int) any {
 	kinds := 17
 	if depth == 0 {
@@ -105,7 +105,7 @@ func fillRandom(r *rand.Rand, p any) {
 	}
 }
 
-// randomProperties returns properties in which each is present with probability 1/2.
+// randomProperties returns random properties. Each property is present with probability 1/2.
 func randomProperties(r *rand.Rand) Properties {
 	var full Properties
 	fillRandom(r, &full)

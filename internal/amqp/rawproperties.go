@@ -57,9 +57,9 @@ func (p RawProperties) MessageID() ([]byte, bool) { return p.text(FlagMessageID)
 // UserID returns the user_id property.
 func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
 
-// AppendWithInteger appends p with the header key set to n (type l), replacing any header of that
-// name. It lets a broker add a header to a delivery without decoding the rest. The other headers
-// keep their order. A malformed p is appended unchanged.
+// AppendWithInteger appends p to dst, with the header named "key" set to n (field type l). It replaces
+// any header of that name. It lets a broker add a header to a delivery without decoding the rest. The
+// other headers keep their order. A malformed p is appended unchanged.
 // REQUIRES: len(key) ≤ 255.
 func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte {
 	start, ok := p.offset(FlagHeaders)
@@ -140,9 +140,9 @@ func (p RawProperties) offset(flag uint16) (int, bool) {
 	return at, true
 }
 
-// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes. No client
-// sends either. RabbitMQ 3.10 tolerates only an unknown flag in bit 1, but a consumer's library
-// might not.
+// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no client
+// sends. Of these, RabbitMQ 3.10 tolerates only an unknown flag in bit 1. valid rejects that flag too,
+// because a consumer's library might not tolerate it.
 func (p RawProperties) valid() bool {
 	if len(p) < 2 || p.Flags()&^allFlags != 0 {
 		return false

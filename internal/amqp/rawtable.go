@@ -36,10 +36,10 @@ func (t RawTable) Cut() (key []byte, f RawField, rest RawTable, ok bool) {
 	return key, RawField{kind, value}, after, ok
 }
 
-// Parse decodes the whole table, with the errors of ParseTable.
+// Parse decodes the whole table. It returns the same errors as ParseTable.
 func (t RawTable) Parse() (Table, error) { return parseTable(t, 0) }
 
-// Text returns the bytes of a string (S) or of bytes (x).
+// Text returns the content of a long string (type S) or a byte array (type x).
 func (f RawField) Text() (b []byte, ok bool) {
 	return f.Bytes, f.Type == 'S' || f.Type == 'x'
 }

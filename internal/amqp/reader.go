@@ -20,7 +20,7 @@ var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1"
 // An idle connection uses little memory, and a busy one gets many frames per read. Buffers are
 // pooled in three sizes (buffer.go). The Reader takes a larger one while reads fill the buffer, and
 // releases it when the stream is idle. A TCP or Unix connection on a Unix system holds no buffer
-// while it waits (source_unix.go); any other stream holds the smallest.
+// while it waits (source_unix.go); any other stream holds a buffer of the smallest size.
 //
 // Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {
@@ -29,7 +29,7 @@ type Reader struct {
 	// buffer may be nil when it is empty.
 	buffer     *buffer
 	start, end int
-	// tier is the buffer size that suits the recent reads.
+	// tier is the index in bufferSizes of the size that suits the recent reads.
 	tier int
 	// maxPayload is the longest payload that is accepted.
 	maxPayload uint32
@@ -52,8 +52,9 @@ func NewReader(r io.Reader, maxFrame uint32) *Reader {
 	return f
 }
 
-// SetSlot makes the Reader release slot while it waits. It also yields the slot before each read,
-// so that a busy peer can't monopolize it. The caller holds slot now and after every call of Next.
+// SetSlot makes the Reader release the slot while it waits for data. The Reader also yields the slot
+// before each read, so that a busy peer can't monopolize the slot. The caller must hold the slot when
+// it calls SetSlot, and holds it again after every call of Next.
 func (r *Reader) SetSlot(slot Slot) { r.slot = slot }
 
 // Received returns the number of bytes read so far. Safe from any goroutine.
@@ -217,10 +218,10 @@ func (r *Reader) stop(err error) error {
 	return err
 }
 
-// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. If brief
+// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. If "brief"
 // is set, the caller expects few bytes or a long wait, and gets the smallest buffer. A partial
-// frame too long for that buffer stays where it is. Otherwise a peer that sends byte by byte would
-// cause a copy back and forth for each byte.
+// frame too long for that buffer stays where it is. Without this exception, a peer that sends byte by
+// byte would cause a copy back and forth for each byte.
 func (r *Reader) readSpace(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier
@@ -241,7 +242,7 @@ func (r *Reader) readSpace(brief bool) []byte {
 		r.start, r.end = 0, 0
 	case len(r.buffer.bytes)-r.end < len(r.buffer.bytes)/2 && r.start > 0:
 		// Keep half of the buffer free, so that reads stay large. This copies less than one frame, and
-		// each frame at most once.
+		// no frame is copied twice.
 		copy(r.buffer.bytes, r.buffer.bytes[r.start:r.end])
 		r.start, r.end = 0, unread
 	}
@@ -274,8 +275,8 @@ func (r *Reader) release() {
 	}
 }
 
-// recordRead records that a read returned n bytes, and adjusts the tier of the next buffer. room is
-// the size of the space that was offered. It reports whether the stream may have more bytes.
+// recordRead records that a read returned n bytes, and adjusts the tier of the next buffer. "room" is
+// the size of the space offered to the read. recordRead reports whether the stream may have more bytes.
 func (r *Reader) recordRead(n, room int) (more bool) {
 	r.end += n
 	r.received.Add(uint64(n))

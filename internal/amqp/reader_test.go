@@ -75,17 +75,17 @@ func (r *randomReader) Read(b []byte) (int, error) {
 }
 
 func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
-	// The texts are RabbitMQ 3.10.8's answers. The exception is an unknown type, which RabbitMQ
-	// refuses only after the payload has arrived.
+	// The texts are RabbitMQ 3.10.8's answers. They differ only for an unknown frame type, which
+	// RabbitMQ refuses only after the payload has arrived.
 	for _, c := range []struct{ name, bytes, text string }{
-		{"17: bad end", "\x03\x00\x01\x00\x00\x00\x03abc\xcd", `FRAME_ERROR - type 3, all octets = <<"abc">>: {invalid_frame_end_marker,205}`},
-		{"17: bad end of a long frame", "\x03\x00\x01\x00\x00\x00\x12" + strings.Repeat("\x01", 18) + "\xcd",
+		{"bad end marker", "\x03\x00\x01\x00\x00\x00\x03abc\xcd", `FRAME_ERROR - type 3, all octets = <<"abc">>: {invalid_frame_end_marker,205}`},
+		{"bad end marker of a long frame", "\x03\x00\x01\x00\x00\x00\x12" + strings.Repeat("\x01", 18) + "\xcd",
 			"FRAME_ERROR - type 3, first 16 octets = <<1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1>>: {invalid_frame_end_marker,205}"},
-		{"17: unknown type", "\x09\x00\x01\x00\x00\x00\x03", "FRAME_ERROR - type 9, all octets = <<>>: unknown_frame"},
-		{"17: type 0", "\x00\x00\x01\x00\x00\x00\x03", "FRAME_ERROR - type 0, all octets = <<>>: unknown_frame"},
-		{"17: oversized", "\x03\x00\x01\x00\x02\x00\x01", "FRAME_ERROR - type 3, all octets = <<>>: {frame_too_large,131073,131064}"},
-		{"17: heartbeat on a channel", "\x08\x00\x01\x00\x00\x00\x00", "UNEXPECTED_FRAME - type 8, all octets = <<>>"},
-		{"17: heartbeat with a payload", "\x08\x00\x00\x00\x00\x00\x01", "FRAME_ERROR - type 8, all octets = <<>>: unknown_frame"},
+		{"unknown type", "\x09\x00\x01\x00\x00\x00\x03", "FRAME_ERROR - type 9, all octets = <<>>: unknown_frame"},
+		{"type 0", "\x00\x00\x01\x00\x00\x00\x03", "FRAME_ERROR - type 0, all octets = <<>>: unknown_frame"},
+		{"oversized frame", "\x03\x00\x01\x00\x02\x00\x01", "FRAME_ERROR - type 3, all octets = <<>>: {frame_too_large,131073,131064}"},
+		{"heartbeat on a channel", "\x08\x00\x01\x00\x00\x00\x00", "UNEXPECTED_FRAME - type 8, all octets = <<>>"},
+		{"heartbeat with a payload", "\x08\x00\x00\x00\x00\x00\x01", "FRAME_ERROR - type 8, all octets = <<>>: unknown_frame"},
 		{"another protocol", "GET / HTTP/1.1\r\n", "FRAME_ERROR - type 71, all octets = <<>>: {frame_too_large,539959368,131064}"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestAPayloadMayBeAsLongAsFrameMax(t *testing.T) {
 	}
 	reader = NewReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 4097))), 4096)
 	if _, err := reader.Next(); !isCode(err, CodeFrameError) {
-		t.Error(err)
+		t.Errorf("a payload of 4097 bytes gave %v, want a frame error", err)
 	}
 	reader = NewReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 1<<20))), 4096)
 	reader.SetMaxFrame(0)
@@ -134,7 +134,7 @@ func TestTruncatedFrameGivesUnexpectedEOF(t *testing.T) {
 		}
 	}
 	if _, err := NewReader(bytes.NewReader(nil), 0).Next(); err != io.EOF {
-		t.Error(err)
+		t.Errorf("an empty stream gave %v, want io.EOF", err)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestTheProtocolHeader(t *testing.T) {
 		"":                         io.EOF,
 	} {
 		if err := NewReader(iotest.OneByteReader(strings.NewReader(header)), 4096).ProtocolHeader(); err != want {
-			t.Errorf("%q: %v, want %v", header, err, want)
+			t.Errorf("header %q: ProtocolHeader returned %v, want %v", header, err, want)
 		}
 	}
 	reader := NewReader(bytes.NewReader(AppendHeartbeat([]byte(ProtocolHeader))), 4096)
@@ -211,24 +211,24 @@ func TestADeadlineLosesNoByte(t *testing.T) {
 			}
 			server.SetReadDeadline(time.Now().Add(-time.Second))
 			if _, err := reader.Next(); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Fatal(err)
+				t.Fatalf("Next returned %v after the deadline, want os.ErrDeadlineExceeded", err)
 			}
 			server.Close()
 			if _, err := reader.Next(); !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.ErrClosedPipe) {
-				t.Fatal(err)
+				t.Fatalf("Next returned %v after Close, want net.ErrClosed or io.ErrClosedPipe", err)
 			}
 		})
 	}
 }
 
-// idleWith lets reads time out, at least once, until the reader has buffered the given number of
-// bytes.
+// idleWith calls Next with a short deadline, at least once, until the reader has buffered the given
+// number of bytes. Each call must time out.
 func idleWith(t *testing.T, reader *Reader, server net.Conn, unread int) {
 	t.Helper()
 	for first := true; first || len(reader.unread()) < unread; first = false {
 		server.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 		if _, err := reader.Next(); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal(err)
+			t.Fatalf("Next returned %v, want os.ErrDeadlineExceeded", err)
 		}
 	}
 }
@@ -322,7 +322,7 @@ func TestTenThousandIdleReadersCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := readers[i].Next(); err != os.ErrDeadlineExceeded {
-			t.Fatal(err)
+			t.Fatalf("Next returned %v, want os.ErrDeadlineExceeded", err)
 		}
 	}
 	if each := (heap() - before) / len(readers); each > 5000 {
@@ -340,7 +340,7 @@ func heap() int {
 
 func TestReaderFailsAfterRepeatedEmptyReads(t *testing.T) {
 	if _, err := NewReader(emptyReader{}, 0).Next(); err != io.ErrNoProgress {
-		t.Error(err)
+		t.Errorf("Next returned %v, want io.ErrNoProgress", err)
 	}
 }
 
@@ -355,7 +355,7 @@ func TestReaderReturnsFramesBeforeTheReadError(t *testing.T) {
 		t.Errorf("Next returned %+v, %v; want a heartbeat", f, err)
 	}
 	if _, err := reader.Next(); err != broken {
-		t.Error(err)
+		t.Errorf("Next returned %v, want the stream's error %v", err, broken)
 	}
 }
 

@@ -19,7 +19,7 @@ func NewSink(w io.Writer, slot Slot) *Sink {
 }
 
 // Write writes all of b or returns an error. It releases the slot while the write blocks. It also
-// yields the slot before writing, so that a busy connection can't monopolize it.
+// yields the slot before writing, so that a busy connection can't monopolize the slot.
 func (s *Sink) Write(b []byte) (n int, err error) {
 	s.slot.End()
 	if s.raw.usable() {

@@ -19,7 +19,7 @@ type rawSink struct {
 	left []byte
 	err  error
 	slot Slot
-	// full is set when the socket was full and the slot was released.
+	// full is set when the slot was released because the socket was full.
 	full bool
 }
 
@@ -36,7 +36,7 @@ func (s *rawSink) write(b []byte, slot Slot) (int, error) {
 		err := s.raw.Write(s.try)
 		if s.full {
 			s.full = false
-			slot.Begin() // Not inside tryWrite, where blocking would also block Close.
+			slot.Begin() // Begin may block. Inside tryWrite that would also block Close.
 		}
 		if err == nil {
 			err = s.err

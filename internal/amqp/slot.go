@@ -1,8 +1,8 @@
 package amqp
 
-// Slot is the right to use a processor. A server grants it to a few of its connections at a time. A
-// Reader or Sink holds it while working, and releases it while waiting for the peer. Begin and End
-// are called alternately. Begin may block; End doesn't.
+// Slot is the right to use a processor. A server grants slots to a few of its connections at a time. A
+// Reader or Sink holds its slot while working, and releases it while waiting for the peer. Begin takes
+// the slot and may block. End releases it and never blocks. The two are called alternately.
 type Slot interface {
 	Begin()
 	End()

@@ -81,7 +81,7 @@ func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 	one, other := socketPair(t)
 	slot := make(steps)
 	s := NewSink(one, slot)
-	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // more than sockets hold
+	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // more than the socket buffers hold
 	type result struct {
 		n   int
 		err error
@@ -109,7 +109,7 @@ func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 			last = step
 		case got := <-wrote:
 			if got.err != nil || got.n != len(sent) || last != "begin" {
-				t.Fatalf("Write returned %d, %v after the step %s; want all bytes, after begin", got.n, got.err, last)
+				t.Fatalf("Write returned %d, %v after the step '%s'; want all bytes written, after the step 'begin'", got.n, got.err, last)
 			}
 			if !bytes.Equal(<-read, sent) {
 				t.Fatal("the bytes received differ from the bytes written")

@@ -48,7 +48,7 @@ type socketSource struct {
 	reader *Reader
 	n      int
 	err    error
-	// empty is set when the socket had no data and the slot was released.
+	// empty is set when the slot was released because the socket had no data.
 	empty bool
 }
 
@@ -59,7 +59,7 @@ func (s *socketSource) read(r *Reader) (int, error) {
 		waited := s.empty
 		if waited {
 			s.empty = false
-			r.slot.Begin() // Not inside tryRead, where blocking would also block Close.
+			r.slot.Begin() // Begin may block. Inside tryRead that would also block Close.
 		}
 		if err == nil {
 			err = s.err

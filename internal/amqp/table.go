@@ -189,7 +189,7 @@ func parseArray(b []byte, depth int) ([]any, error) {
 	return values, nil
 }
 
-// parseField decodes a value that cutField has cut.
+// parseField decodes a value that cutField has returned.
 func parseField(kind byte, b []byte, depth int) (any, error) {
 	big := binary.BigEndian
 	switch kind {

@@ -68,7 +68,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 			field, ok := RawTable(encoded[4:]).Lookup(key)
 			got, err := parseField(field.Type, field.Bytes, 0)
 			if !ok || err != nil || !reflect.DeepEqual(got, value) {
-				t.Fatalf("seed %d: %q is %v, but Lookup found %v, %v", seed, key, value, got, err)
+				t.Fatalf("seed %d: key %q has the value %v, but Lookup found %v, %v", seed, key, value, got, err)
 			}
 		}
 	}

@@ -2,10 +2,9 @@ package amqp
 
 import "encoding/binary"
 
-// The views are the methods of the publish and deliver paths, parsed without
-// allocating: their bytes alias the frame's payload. Parse takes the
-// arguments that CutMethod returns; its error is an *Error. BasicAck, BasicNack
-// and BasicReject have no strings, so they need no views.
+// A view is a method of the publish or deliver path that is parsed without allocating: its byte slices
+// alias the frame's payload. A view's Parse takes the arguments that CutMethod returns, and its error
+// is an *Error. BasicAck, BasicNack and BasicReject have no strings, so they need no views.
 
 // PublishView is a view of basic.publish.
 type PublishView struct {
@@ -57,7 +56,7 @@ func AppendDeliver(dst []byte, channel uint16, consumerTag string, deliveryTag u
 	return endFrame(appendShort(dst, key), start)
 }
 
-// AppendGetOk appends basic.get-ok. messages is how many are left in the queue.
+// AppendGetOk appends basic.get-ok. "messages" is the number of messages left in the queue.
 func AppendGetOk(dst []byte, channel uint16, deliveryTag uint64, redelivered bool, exchange, key []byte, messages uint32) []byte {
 	dst, start := beginMethod(dst, channel, IDBasicGetOk)
 	dst = binary.BigEndian.AppendUint64(dst, deliveryTag)
@@ -90,8 +89,8 @@ func AppendAck(dst []byte, channel uint16, deliveryTag uint64, multiple bool) []
 	return appendSettle(dst, channel, IDBasicAck, deliveryTag, bit(multiple, 0))
 }
 
-// AppendNack appends basic.nack as a server sends it: without requeue, which
-// means nothing to a publisher.
+// AppendNack appends basic.nack as a server sends it. The requeue bit is not set, because it means
+// nothing to a publisher.
 func AppendNack(dst []byte, channel uint16, deliveryTag uint64, multiple bool) []byte {
 	return appendSettle(dst, channel, IDBasicNack, deliveryTag, bit(multiple, 0))
 }

@@ -12,7 +12,7 @@ import (
 const (
 	answerFollows byte = 1 + iota // the rest is the answer
 	answerPending                 // the request is still being processed
-	answerNone                    // this broker has no answer; another may
+	answerNone                    // this broker has no answer, but another broker may have one
 	answerFails                   // permanent failure; the rest is the reason
 )
 
@@ -25,15 +25,15 @@ const (
 	maxAnswers = 16
 )
 
-// askSubject returns the subject for join requests. Unlike other subjects it has no hash of the
-// founders, because the sender does not know them yet.
+// askSubject returns the subject for join requests. Unlike other subjects, it contains no hash of the
+// cluster's founding brokers, because the sender does not know them yet.
 func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
 
 // answers tracks the running calls of Config.Answer.
 type answers struct {
 	running sync.WaitGroup
 	slots   chan struct{}
-	// begin starts a call; stop cancels all calls. Both are nil without Config.Answer.
+	// The function "begin" starts a call, and "stop" cancels all calls. Both are nil without Config.Answer.
 	begin func(reply string, request []byte)
 	stop  context.CancelFunc
 }
@@ -57,7 +57,7 @@ func (b *Backbone) startAnswering() {
 	}
 }
 
-// asked handles a request and may retain its bytes. It runs on the goroutine of the class Beats.
+// asked handles a request and may retain its bytes. It runs on the goroutine of the traffic class Beats.
 func (b *Backbone) asked(reply string, request []byte) {
 	if !b.enter() {
 		return
@@ -68,7 +68,7 @@ func (b *Backbone) asked(reply string, request []byte) {
 	}
 }
 
-// answer calls Config.Answer and sends the result, with keepalives until then.
+// answer calls Config.Answer and sends the result. While the call runs, it sends keepalives.
 func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	say := func(kind byte, text []byte) {
 		b.conns[Beats].w.control(item{subject: reply, bytes: append([]byte{kind}, text...)})
@@ -98,7 +98,7 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	}
 }
 
-// awaitAnswer reads replies until the final one. next waits for the next reply.
+// awaitAnswer reads replies until the final one. The function "next" waits for the next reply.
 func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)) ([]byte, error) {
 	for {
 		quiet, cancel := context.WithTimeout(ctx, quietFor)

@@ -27,15 +27,15 @@ type refusal struct{ error }
 func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 
 // Ask sends a request to a cluster that this broker has not joined yet, and returns one broker's
-// answer (Config.Answer). addresses are backbone addresses (host:port) of any members; they are not
-// used with external NATS. Ask uses c's Name, Listen, Cluster, Secret, TLS, NATS and Logger. It
-// checks that this broker will be able to listen on Listen.
+// answer (Config.Answer). "addresses" holds the backbone addresses (host:port) of any members; they are
+// not used with external NATS. Ask uses c's Name, Listen, Cluster, Secret, TLS, NATS and Logger. It
+// checks that this broker will be able to listen on c.Listen.
 //
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
-// before it answers, Ask tries another, so a request may be processed more than once. If clusters
-// share an external NATS, any of them may get the request, so it should name its cluster. Errors
-// wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give the reason for each
-// address.
+// before it answers, Ask tries another, so a request may be processed more than once. If several
+// clusters share an external NATS, any of them may get the request, so the request should say which
+// cluster it is for. Errors wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give
+// the reason for each address.
 func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
 	c = c.withDefaults()
 	if err := c.validateAsking(addresses); err != nil {

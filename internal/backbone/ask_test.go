@@ -63,7 +63,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 	}
 	defer l.Close()
 	if _, err := c.ask(config, addresses, patience); err == nil || !strings.Contains(err.Error(), config.Listen) || answered.Load() != 3 {
-		t.Errorf("Ask returned %v, want an error that names the listen address in use, and no request sent", err)
+		t.Errorf("Ask returned %v, want it to send no request and to report the listen address that is in use", err)
 	}
 	c.eachPair(func(name string, r *recorder, peer string) {
 		if n := r.count("broken", peer) + r.count("down", peer); n != 0 {
@@ -78,7 +78,7 @@ func TestAskReportsRefusalsAtOnce(t *testing.T) {
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for _, test := range []struct {
 		name   string
-		tls    *testcert.Authority // the cluster's authority, nil for no TLS
+		tls    *testcert.Authority // the cluster's certificate authority, nil for no TLS
 		hosts  string              // hosts whose certificates the cluster accepts
 		change func(c *Config)
 		want   string // the expected error, "" for success
@@ -219,7 +219,7 @@ func TestKeepalivesExtendTheWaitForAnAnswer(t *testing.T) {
 				return []byte{answerPending}, nil
 			})
 			if took, want := time.Since(began), time.Duration(works)*keepaliveInterval+quietFor; err == nil || took != want {
-				t.Errorf("awaitAnswer gave up after %v, want %v: %v", took, want, err)
+				t.Errorf("awaitAnswer gave up after %v, want an error after %v (its error: %v)", took, want, err)
 			}
 		})
 	}

@@ -21,16 +21,16 @@ type Backbone struct {
 	rosterNow atomic.Pointer[roster]
 	joining   sync.Mutex // held while the roster changes
 
-	running  atomic.Pointer[embedded] // see embedded
+	running  atomic.Pointer[embedded] // the embedded NATS server: see the method embedded
 	watching sync.WaitGroup           // waits for watchRoutes and watchDials
 	answers  answers
 	conns    [classes]*conn
 	members  *membership
 	detours  detours
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the epoch of a peer that hears this broker, else 0
-	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but also 0 while a link to the peer is dead
+	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a link to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
-	heard    [maxBrokers]atomic.Int64  // by broker number: when it was last heard, relative to began
+	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since "began"
 	began    time.Time
 
 	serverPayload atomic.Int64 // the NATS server's limit; 0 while unknown
@@ -43,8 +43,8 @@ type Backbone struct {
 	}
 }
 
-// Start starts the embedded server, or connects to the external ones. If the listen address has a
-// host name that does not resolve yet, Start waits until it does or ctx ends.
+// Start starts the embedded NATS server, or connects to the external ones. If the listen address has a
+// host name that does not resolve yet, Start waits until the name resolves or ctx ends.
 // Peers come up later (Handler.PeerUp). Brokers may be started in any order. Handlers
 // may be called before Start has returned. Errors wrap ErrConfig, or say why the
 // address can't be listened on.
@@ -124,7 +124,7 @@ func (b *Backbone) Addr() string {
 	return b.embedded().ClusterAddr().String()
 }
 
-// Send sends a datagram to a peer. It may get lost. Send never blocks, and copies the
+// Send sends a datagram to a peer. The datagram may get lost. Send never blocks, and copies the
 // payload. Errors: ErrUnknownPeer, ErrDown, ErrTooLarge, ErrFull (dropped because the send queue is
 // full), ErrClosed.
 func (b *Backbone) Send(c Class, to string, payload []byte) error {
@@ -138,7 +138,7 @@ func (b *Backbone) Send(c Class, to string, payload []byte) error {
 	return b.sendDatagram(c, 1<<n, payload)
 }
 
-// Broadcast is like Send, but reaches every peer that is up with one publish.
+// Broadcast is like Send, but uses a single publish to reach every peer that is up.
 func (b *Backbone) Broadcast(c Class, payload []byte) error {
 	var set uint64
 	for _, n := range b.roster().others {
@@ -168,7 +168,7 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 
 // SendLink joins the pieces of payload into one message, and appends it to the links of several
 // peers. The message is published once for all links that can accept it now. SendLink never blocks.
-// It copies the pieces into a pooled buffer: O(bytes). A *SendError names the peers that did not get
+// It copies the pieces into a pooled buffer, in O(bytes). A *SendError lists the peers that did not get
 // the message, with ErrDown, ErrFull or ErrHeld. ErrUnknownPeer, ErrTooLarge and ErrClosed apply to
 // all peers.
 func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
@@ -207,8 +207,8 @@ func (b *Backbone) Writable(c Class, to string, size int) bool {
 		b.conns[c].out.refusals([]uint8{n}, int64(size+messageCost)) == nil
 }
 
-// Heard returns when a peer last sent any frame, or else when it came up. It returns zero if the
-// peer is down. A live peer is heard at least every 100 ms.
+// Heard returns when a peer last sent any frame. If the peer has sent none yet, Heard returns when it
+// came up. It returns zero if the peer is down. A live peer is heard at least every 100 ms.
 func (b *Backbone) Heard(from string) time.Time {
 	n, ok := b.other(from)
 	if !ok || b.epochs[n].Load() == 0 {
@@ -217,8 +217,8 @@ func (b *Backbone) Heard(from string) time.Time {
 	return b.began.Add(time.Duration(b.heard[n].Load()))
 }
 
-// DeadLink returns the class of the dead link that makes a live peer count as down. It returns
-// false if there is no such link.
+// DeadLink returns the traffic class of a dead link to a live peer. Because of that link, the peer
+// counts as down. DeadLink returns false if there is no such link.
 func (b *Backbone) DeadLink(to string) (Class, bool) {
 	n, ok := b.other(to)
 	dead := b.dead[n].Load()
@@ -236,8 +236,8 @@ func (b *Backbone) Detour(to string) string {
 // noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }
 
-// Consumed gives credit back to a peer: the owner has consumed this many payload bytes. The owner
-// must report every message, including dropped messages and messages from before a LinkReset.
+// Consumed gives credit back to a peer: the Backbone's owner has consumed this many payload bytes. The
+// owner must report every message, including dropped messages and messages from before a LinkReset.
 func (b *Backbone) Consumed(c Class, from string, bytes int) {
 	if n, ok := b.other(from); ok {
 		b.conns[c].in.consumed(n, bytes)
@@ -253,7 +253,7 @@ func (b *Backbone) Reopen(c Class, to string) {
 }
 
 // Leave announces a planned stop and waits until every peer that is up has acknowledged it. If ctx
-// ends first, Leave returns its error. Links neither send nor receive afterwards. The caller must
+// ends first, Leave returns ctx's error. Links neither send nor receive afterwards. The caller must
 // still call Close.
 func (b *Backbone) Leave(ctx context.Context) error {
 	if b.closing.Swap(true) {
@@ -277,8 +277,8 @@ func (b *Backbone) Leave(ctx context.Context) error {
 	}
 }
 
-// Close stops everything without an announcement, and waits. No handler runs after it
-// has returned. Idempotent.
+// Close stops everything without telling the peers, and waits until everything has stopped. No handler
+// runs after Close has returned. Close is idempotent.
 func (b *Backbone) Close() error {
 	b.once.Do(func() {
 		b.closing.Store(true)
@@ -316,8 +316,8 @@ func (b *Backbone) stopNATS() {
 	}
 }
 
-// enter is called at the start of a NATS callback. It returns false if the backbone is closed.
-// Otherwise the callback must call exit.
+// enter is called at the start of a NATS callback. It returns false if the backbone is closed. If it
+// returns true, the callback must call exit.
 func (b *Backbone) enter() bool {
 	b.callbacks.RLock()
 	if b.callbacks.closed {

@@ -98,7 +98,7 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 				break
 			}
 			if !errors.Is(err, ErrFull) {
-				t.Fatal(err)
+				t.Fatalf("SendLink returned %v, want nil or ErrFull", err)
 			}
 			b1.awaitOpen(t, Replication, "b2")
 			b1.await(t, "the links to b2 and b3 to become writable", func() bool {
@@ -139,7 +139,7 @@ func TestLinkFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
 		}
 		var refused *SendError
 		if !errors.As(err, &refused) || !errors.Is(err, ErrFull) || refused.Refusals[0].To != "b2" {
-			t.Fatal(err)
+			t.Fatalf("SendLink returned %v, want a *SendError with ErrFull for b2", err)
 		}
 		break
 	}
@@ -198,7 +198,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	if n := c.live["b2"].count("reset", "b1"); n != 0 {
 		t.Errorf("b2 got %d resets, want 0", n)
 	}
-	// In the other direction, b1 had links from the old b3, so it must see resets.
+	// In the other direction, b1 had links from b3's earlier process, so b1 must see resets.
 	if err := b3.b.SendLink(Replication, []string{"b1"}, []byte("hello")); err != nil {
 		t.Fatal(err)
 	}
@@ -245,6 +245,6 @@ func TestCloseTwiceAndLeaveAfterClose(t *testing.T) {
 		t.Errorf("Leave after Close returned %v, want ErrClosed", err)
 	}
 	if err := r.b.Send(Beats, "b1", nil); !errors.Is(err, ErrUnknownPeer) {
-		t.Error(err)
+		t.Errorf("Send to self returned %v, want ErrUnknownPeer", err)
 	}
 }

@@ -26,8 +26,9 @@ type Config struct {
 	// (host:port). It has at most 64 entries. AddPeer and RemovePeer change the peers later. With
 	// external NATS the addresses are not used.
 	Peers map[string]string
-	// Founders are the sorted names of the brokers that created the cluster. They determine the
-	// subjects and the first slots. A founder that has left stays here but is not in Peers.
+	// Founders are the sorted names of the brokers that created the cluster. They determine the NATS
+	// subjects and take the first slots (broker numbers). A founder that has left stays in this list, but
+	// is not in Peers.
 	// Default: the names of Peers.
 	Founders []string
 	// Slots holds the slots of the Peers that joined later, by name: from len(Founders) to 63.
@@ -47,8 +48,8 @@ type Config struct {
 	// servers. Default: no TLS.
 	TLS *certificates.Source
 	// NATS is the URL of an external NATS cluster, or a comma-separated list of URLs,
-	// to use in place of the embedded server. Its MaxPending must be at least twice
-	// Transit per broker. Its max_payload bounds the size of frames.
+	// to use in place of the embedded server. That cluster's MaxPending must be at least 2 × Transit
+	// for each broker. Its max_payload bounds the size of frames.
 	NATS string
 
 	// Answer handles a request from a broker that has no slot yet (see Ask), and returns at most
@@ -74,17 +75,17 @@ type Config struct {
 	MaxMessage int
 	// Window bounds, for each link, the bytes that are in flight or not yet consumed
 	// by the receiver's owner. Each message counts 64 bytes more than its length. A
-	// message larger than three quarters of the window is accepted when a quarter or
-	// less is in use, so that a busy link takes it too. Default 16 MiB.
+	// message larger than three quarters of the window is accepted when at most a quarter of the
+	// window is in use, so that even a busy link accepts such a message. Default 16 MiB.
 	Window int
 	// Transit bounds, for each link, the bytes that are written and have not arrived.
-	// They must fit through the route within its write deadline of 1 s, also on a slow
+	// These bytes must pass through the route within its write deadline of 1 s, even on a slow
 	// network or a busy machine. Default 4 MiB.
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// Release 0.1.0 ignores hellos that offer detours. A broker of that release can be detected only
-	// while Detours returns false.
+	// Release 0.1.0 ignores hellos (the periodic frames that show that a broker is alive) if they offer
+	// detours. A broker of that release can therefore be detected only while Detours returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.

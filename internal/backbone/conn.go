@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// conn is one class's connection to NATS, with its links.
+// conn is the connection to NATS for one traffic class, with that class's links.
 type conn struct {
 	class Class
 	b     *Backbone
@@ -74,9 +74,9 @@ func (c *conn) publish(i item) {
 	}
 }
 
-// publishToAll publishes an item, twice if it goes to both founders and joined brokers. No subject
-// reaches both kinds; that way each broker needs only one subscription, which keeps frames in
-// order.
+// publishToAll publishes an item. It publishes twice if the recipients include both founders and brokers
+// that joined later, because no subject reaches both kinds. With such subjects each broker needs only
+// one subscription, which keeps frames in order.
 func (c *conn) publishToAll(i item) error {
 	founders := c.b.foundersOf(i.to)
 	if founders == 0 || founders == i.to {
@@ -87,7 +87,7 @@ func (c *conn) publishToAll(i item) error {
 	return errors.Join(c.bus.publish(first), c.bus.publish(i))
 }
 
-// flush is called on the writer's goroutine. It ignores the error, because disconnected reports
+// flush is called on the writer's goroutine. It ignores the error, because conn.disconnected reports
 // possible losses.
 func (c *conn) flush() { _ = c.bus.flush() }
 
@@ -218,7 +218,7 @@ func (c *conn) disconnected(err error) {
 }
 
 // failed logs asynchronous errors. Most are about messages that NATS dropped because this broker
-// was slow. The gap in a link's numbers reveals such a loss.
+// was slow. The link detects such a loss from the gap in its sequence numbers.
 func (c *conn) failed(err error) {
 	c.b.config.Logger.Warn("NATS reports an error", "class", c.class.String(), "err", err)
 }

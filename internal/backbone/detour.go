@@ -7,19 +7,20 @@ import (
 )
 
 // Detours. While the route between two brokers is cut, a third broker relays their frames. The
-// relay, which both ends can reach, only forwards. A link's numbers, acks and credit are end to end,
-// so losses on a detour are detected like any others.
+// relay, which both ends can reach, only forwards. A link's sequence numbers, acks and credit are end
+// to end, so losses on a detour are detected like any others.
 //
-// A hello says whether its sender has recently received a direct hello from the recipient. Each end
-// thus knows whether both directions work. If not, both ends also send their hellos through all
-// other brokers, and use the first relay that delivers the peer's hellos.
+// Brokers send each other hellos periodically. A hello says whether its sender has recently received
+// a direct hello from the recipient. Each end thus knows whether both directions work. If one does
+// not, both ends also send their hellos through all other brokers. Each end then uses the first relay
+// that delivers the peer's hellos.
 
 const (
 	// detourAfter is how long the direct route must be silent to count as cut. It is shorter than the
 	// time after which package cluster moves leadership away from a partly reachable broker.
 	detourAfter = 300 * time.Millisecond
-	// A detour is used once all hellos have come through relays for provedAfter. If the peer was
-	// merely paused or slow, its direct hellos arrive along with the relayed ones.
+	// A detour is used once the peer's hellos have arrived only through relays for the duration
+	// provedAfter. If the peer was merely paused or slow, its direct hellos arrive with the relayed ones.
 	provedAfter = 200 * time.Millisecond
 	// After a pause of this process, busyProvedAfter replaces provedAfter until busyFor has passed.
 	// On a busy machine hellos are late on every path, and each change of path breaks the links.
@@ -30,15 +31,15 @@ const (
 	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
 	// dialed about once a second.
 	firstDetourAfter = 2 * time.Second
-	// searchEvery limits relayed hellos to a peer that is down: one in this many is relayed.
+	// searchEvery limits the relayed hellos to a peer that is down: one of every searchEvery hellos is relayed.
 	searchEvery = 5
 )
 
-// peerPath chooses the path to a peer. It is pure: time is an argument.
+// peerPath chooses the path to a peer. It reads no clock: its methods take the time as an argument.
 type peerPath struct {
 	heard  time.Time             // last direct hello
-	mutual time.Time             // last direct hello saying that the peer also hears this broker directly
-	since  time.Time             // start of the current unbroken run of mutual hellos
+	mutual time.Time             // last mutual hello: a direct hello that says that the peer hears this broker directly
+	since  time.Time             // start of the current unbroken series of mutual hellos
 	by     [maxBrokers]time.Time // by broker number: last hello relayed by that broker
 	others time.Time             // first relayed hello since the last mutual one, or zero
 	paused time.Time             // the end of this process's last pause
@@ -168,13 +169,13 @@ func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	}
 }
 
-// wrapForRelay wraps a frame in a detour frame addressed to the relay via.
+// wrapForRelay wraps a frame in a detour frame that is addressed to the relay "via".
 func (b *Backbone) wrapForRelay(c Class, to, via uint8, frame []byte) item {
 	bytes := append(appendHead(make([]byte, 0, detourSize+len(frame)), b.head(kindDetour)), to, via)
 	return item{subject: b.subject(c, 1<<via), bytes: append(bytes, frame...)}
 }
 
-// publishOnDetours publishes an item to the recipients in set through their relays. It returns the
+// publishOnDetours publishes an item to the recipients in "set" through their relays. It returns the
 // item for the remaining recipients, with an empty subject if there are none. It is called on the
 // writer's goroutine.
 func (c *conn) publishOnDetours(i item, set uint64) item {
@@ -191,7 +192,7 @@ func (c *conn) publishOnDetours(i item, set uint64) item {
 	return i
 }
 
-// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. whole is the
+// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. "whole" is the
 // frame including its head.
 func (c *conn) receiveOnDetour(h head, rest, whole []byte) {
 	if len(rest) < detourSize || rest[0] >= maxBrokers || rest[1] >= maxBrokers {

@@ -12,7 +12,7 @@ func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 	type step struct {
 		ms   int
 		via  uint8 // the hello's relay, or noHello if no hello arrives
-		both bool  // the hello says that the peer hears us directly
+		both bool  // the hello says that the peer hears this broker directly
 		want uint8
 	}
 	const noHello = noDetour + 1
@@ -99,13 +99,13 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 		var refused *SendError
 		err := r.b.SendLink(Gateway, to, message...)
 		if err != nil && (!errors.As(err, &refused) || time.Now().After(deadline)) {
-			t.Fatal(err)
+			t.Fatalf("SendLink returned %v, want nil or, until the deadline, a *SendError", err)
 		}
 		to = nil
 		if refused != nil {
 			for _, refusal := range refused.Refusals {
 				if !errors.Is(refusal.Err, ErrFull) {
-					t.Fatal(err)
+					t.Fatalf("SendLink returned %v, want only refusals with ErrFull", err)
 				}
 				to = append(to, refusal.To)
 			}
@@ -114,8 +114,8 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 }
 
 // awaitArrival waits until the receiver has the given total of messages. On a busy machine the path
-// may change again and lose some; r then sees LinkBroken and sends replacements. broken is the
-// number of LinkBroken calls before sending.
+// may change again, and some messages may be lost. The sender r then sees LinkBroken and sends
+// replacements. "broken" is the number of LinkBroken calls before the messages were sent.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name

@@ -16,16 +16,16 @@
 //
 // # Cost of a message
 //
-// From one group's loop to another broker's, a message passes through seven goroutines: the class's
-// writer, the server's reader, the route's writer, the other server's reader, the client's writer,
-// our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls take
-// as much again. When messages come one at a time, the cost thus depends on the message count, and
-// on whether each goroutine runs on the same thread as the previous one (package processors).
+// From a group's loop on one broker to its loop on another, a message passes through seven goroutines:
+// the class's writer, the server's reader, the route's writer, the other server's reader, the client's
+// writer, our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls
+// take as much again. When messages come one at a time, the cost thus depends on the message count, and
+// on whether each goroutine runs on the same thread as the previous one (see package processors).
 //
 // # Classes
 //
-// Each [Class] has an account, a client connection and, with the embedded server, a TCP
-// connection of its own for each pair of brokers. So beats never queue behind bulk traffic.
+// Each [Class] has its own NATS account and client connection. With the embedded server, it also has
+// its own TCP connection for each pair of brokers. So beats never queue behind bulk traffic.
 // One connection may be closed while the others are open. A peer therefore counts as up only while
 // the links of all classes can be opened: see membership.checkLinks. Backbone.watchRoutes explains
 // how a connection can stay closed forever, and repairs that.
@@ -44,10 +44,10 @@
 // reports joins and removals (AddPeer, RemovePeer); a [roster] is a snapshot of the members.
 //
 // A broker that joins or starts dials all the brokers it knows. A running NATS server does not dial
-// new brokers; they dial it. It stops dialing brokers that left, and follows changes of address.
+// new brokers; they dial it. The server stops dialing brokers that left, and follows changes of address.
 //
-// The slot of a joined broker may be reused after its removal, while that broker still runs and is
-// unaware of the removal. Hellos from and to joined brokers therefore carry a hash of both ends' names.
+// After a joined broker is removed, its slot may be reused while that broker still runs, unaware of
+// the removal. Hellos from and to joined brokers therefore carry a hash of both ends' names.
 //
 // A broker without a slot can't subscribe or send. It can use [Ask] to send one request to a
 // member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
@@ -62,7 +62,7 @@
 // A subject ends with one token per broker: 1 for a recipient, otherwise 0. If all recipients are
 // founders, there is one token per founder:
 //
-//	mirrormq.CLUSTER.HASH.CLASS.0.1.1      to the second and the third
+//	mirrormq.CLUSTER.HASH.CLASS.0.1.1      to the second and the third broker
 //
 // The third broker subscribes to mirrormq.CLUSTER.HASH.CLASS.*.*.1. So one publish reaches any set
 // of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
@@ -71,7 +71,7 @@
 // Brokers that joined later have separate subjects. Their tokens run from the first slot after the
 // founders to the last recipient:
 //
-//	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth, with three founders
+//	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth broker, with three founders
 //
 // The fifth broker subscribes only to mirrormq.CLUSTER.HASH.CLASS-joined.*.1.>. A subject thus
 // depends only on its recipients, and no broker has to resubscribe when others join. A message for
@@ -79,7 +79,8 @@
 //
 // # Frames
 //
-// Each NATS message is one frame. Integers are little endian.
+// Each NATS message is one frame. Integers are little endian. Below, the number after a field is its
+// size in bytes.
 //
 //	any       kind 1 | sender 1 | epoch 8 | …
 //	hello     … | incarnation 8 | heard 8 | 1, if the recipient is heard without a detour, 0 if it is not | hash of names 8
@@ -94,10 +95,11 @@
 //	beat      … | size of the hello 1 | hello without its head | datagram's payload
 //	detour    … | recipient 1 | relay 1 | frame
 //
-// sender is a broker's number, and epoch is a random number that it chose at startup. heard is the
-// recipient's epoch as the sender hears it, or 0. A peer is up when its hello echoes this broker's
-// epoch, which proves that both directions work. The exception is a peer whose link stays closed.
-// Hellos between founders omit the hash, and also the byte before the hash if that byte is 0.
+// "sender" is a broker's number, and "epoch" is a random number that this broker chose at startup.
+// "heard" is the recipient's epoch as the sender hears it, or 0. A peer is up when its hello echoes
+// the local broker's epoch, which proves that both directions work. However, a peer counts as down
+// while one of its links stays closed. Hellos between founders omit the hash, and also the byte before
+// the hash if that byte is 0.
 //
 // # Detours
 //
@@ -110,12 +112,13 @@
 // A link is one direction of a class between two brokers. Its frames are numbered within a
 // generation:
 //
-//  1. The sender opens a generation (open, repeated until it is acked), and numbers its
-//     frames from 1.
-//  2. The receiver acks two counts. The bytes that have arrived pace the sender's writes. The
-//     bytes that the receiver's owner has consumed limit how much the sender accepts.
-//  3. A receiver that misses a number answers gap, and ignores the rest of the generation. A
-//     sender whose frames are not acked sends probes, which reveal a lost last frame too.
+//  1. The sender opens a generation with an "open" frame, which it repeats until it is acked. It
+//     numbers the generation's frames from 1.
+//  2. The receiver acks two counts. The count of bytes that have arrived paces the sender's writes.
+//     The count of bytes that the receiver's owner has consumed limits how much the sender accepts.
+//  3. A receiver that misses a number answers with a "gap" frame, and ignores the rest of the
+//     generation. A sender whose frames are not acked sends probes, which also reveal the loss of
+//     the last frame.
 //  4. A gap, a lost peer, a lost connection or an unanswered probe ends the generation. The
 //     owner is told once, and the next generation begins.
 package backbone

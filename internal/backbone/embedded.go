@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// embedded is the NATS server in this process, with the users of our own connections.
+// embedded is the NATS server in this process, with the NATS users for this broker's own connections.
 type embedded struct {
 	*server.Server
 	users   []*server.User    // by Class
@@ -20,7 +20,7 @@ type embedded struct {
 // embedded returns the current server, or nil with external NATS.
 func (b *Backbone) embedded() *embedded { return b.running.Load() }
 
-// startEmbedded starts a server that dials all current peers. Brokers that join later dial it.
+// startEmbedded starts a server that dials all current peers. Brokers that join later dial this server.
 func (b *Backbone) startEmbedded(listen string) error {
 	config, r := b.config, b.roster()
 	config.Listen, config.Peers = listen, r.peers()
@@ -38,8 +38,8 @@ func (b *Backbone) startEmbedded(listen string) error {
 }
 
 // updateRoutes makes the server dial the brokers' new addresses and stop dialing their old ones.
-// Otherwise it would dial an old address forever, and an unrelated host may own that address by
-// now. The route is kept if another broker has taken over the address.
+// Without this, it would dial an old address forever, even after an unrelated host has got that
+// address. The route to an old address is kept if another broker has taken over the address.
 func (e *embedded) updateRoutes(self string, r *roster) error {
 	routes := slices.Clone(e.options.Routes)
 	for name, before := range e.dialed {

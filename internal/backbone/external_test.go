@@ -23,8 +23,8 @@ type externalServer struct {
 	process *exec.Cmd
 }
 
-// externalConfig is the environment variable that turns the test binary into a NATS server. It
-// names the configuration file.
+// externalConfig is the environment variable that turns the test binary into a NATS server. Its value
+// is the path of the configuration file.
 const externalConfig = "MIRRORMQ_TEST_NATS_CONFIG"
 
 func runExternalServer(config string) {
@@ -95,7 +95,7 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 		t.Errorf("got %d bytes, want the large message unchanged", len(h.payload))
 	}
 
-	// A dead broker is detected through "no responders".
+	// A dead broker is detected through NATS's "no responders" reply.
 	killed := time.Now()
 	c.stop("b3")
 	b1.awaitCount(t, "down", "b3", 1)
@@ -147,7 +147,7 @@ func newNATS(t *testing.T, options server.Options) *server.Server {
 }
 
 func TestBrokersJoinThroughExternalNATS(t *testing.T) {
-	// Not parallel: other clusters in this process would make its brokers time out.
+	// This test is not parallel: other clusters in this process would make its brokers time out.
 	s := newNATS(t, server.Options{Username: "broker", Password: "secret"})
 	var answered atomic.Int64
 	c := newCluster(t, 4, func(c *Config) {

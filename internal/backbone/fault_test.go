@@ -146,7 +146,7 @@ func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 			break
 		}
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("SendLink returned %v, want nil, ErrFull or ErrDown", err)
 		}
 		sent++
 	}
@@ -192,8 +192,8 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 	c.live["b2"].awaitCount(t, "message", "b1", 3)
 }
 
-// TestLostFrameIsDetected takes frames out of the stream between the writer and
-// NATS, as a server that drops them would.
+// TestLostFrameIsDetected removes frames from the stream between the writer and NATS. This simulates
+// a server that drops frames.
 func TestLostFrameIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, lastOne := range []bool{false, true} {

@@ -1,6 +1,6 @@
 package backbone
 
-// fifo is a queue that keeps its memory while it is short.
+// fifo is a first-in, first-out queue. When it becomes empty, it keeps its memory unless that is large.
 type fifo[T any] struct {
 	items []T
 	first int

@@ -7,9 +7,9 @@ import (
 )
 
 // frame is one encoded data frame, shared by all links that send it. Its buffer returns to the pool
-// when the last link has written it. Invariant: its bytes do not change once it is in a queue.
+// when the last link has written the frame. Invariant: its bytes do not change once it is in a queue.
 type frame struct {
-	buffer  []byte // room for a line and a header, then the payload, then room for lineEnd
+	buffer  []byte // room for NATS's PUB line and a header, then the payload, then room for lineEnd
 	bytes   []byte // the part of buffer that is sent
 	payload int    // bytes after the header
 	refs    atomic.Int32
@@ -77,8 +77,8 @@ func putBuffer(b []byte) {
 	buffers[class-smallestClass].Put(&b)
 }
 
-// gather copies a message's pieces into frames of at most part payload bytes, with room
-// bytes left free in front of each payload. An empty message is one frame.
+// gather copies a message's pieces into frames. Each frame has at most "part" bytes of payload, with
+// "room" bytes left free in front of the payload. An empty message is one frame.
 func gather(payload [][]byte, total, part, room int) []*frame {
 	frames := make([]*frame, 0, 1+max(total-1, 0)/part)
 	piece := 0

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Class is a kind of traffic, with an account and connections of its own.
+// Class is a kind of traffic, with its own NATS account and connections.
 type Class uint8
 
 // The classes. Beats carries small, urgent messages: beats, elector messages and the backbone's own
@@ -43,17 +43,17 @@ type Handler interface {
 	// LinkReset reports that an incoming link has a new generation, so messages may be missing at
 	// this point in the stream. It runs on the goroutine that calls Message.
 	LinkReset(c Class, from string)
-	// LinkBroken reports that, from some point on, the messages passed to SendLink for that peer so
-	// far may have been lost.
+	// LinkBroken reports that messages already passed to SendLink for the peer may have been lost. The
+	// loss may affect all messages from some point on.
 	LinkBroken(c Class, to string)
-	// LinkWritable says that a link which refused a message with ErrFull has half of
-	// its window free again.
+	// LinkWritable reports that half of a link's window is free again, after the link refused a
+	// message with ErrFull.
 	LinkWritable(c Class, to string)
 	// PeerUp says that this broker and a peer hear each other. PeerUp and PeerDown are
 	// called on one goroutine for all peers.
 	PeerUp(name string, incarnation uint64)
-	// PeerDown says that a peer has announced its stop, that its route is lost, or that
-	// it was silent for Config.Silence. Its links are broken already.
+	// PeerDown says that a peer has announced its stop, that its route is lost, or that it was silent
+	// for Config.Silence. The peer's links are already broken when PeerDown is called.
 	PeerDown(name string)
 }
 
@@ -69,7 +69,7 @@ var (
 	// ErrTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
 	// MaxPayload.
 	ErrTooLarge = errors.New("backbone: message is too large")
-	// ErrUnknownPeer is returned for an unknown name, and for this broker's own.
+	// ErrUnknownPeer is returned for an unknown name, and for this broker's own name.
 	ErrUnknownPeer = errors.New("backbone: unknown peer")
 	// ErrClosed is returned after Leave or Close.
 	ErrClosed = errors.New("backbone: closed")

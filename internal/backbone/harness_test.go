@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
 )
 
-// dns resolves all names in this process.
+// dns is the DNS server that resolves all host names for this process.
 var dns *testdns.Server
 
 func TestMain(m *testing.M) {
@@ -194,7 +194,7 @@ func (r *recorder) awaitUp(t testing.TB, peers ...string) {
 
 func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
 	t.Helper()
-	r.await(t, fmt.Sprintf("%d %s events for the peer %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
+	r.await(t, fmt.Sprintf("%d '%s' events for the peer %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
 }
 
 // usedPorts holds the addresses given to tests, so that no other test takes a stopped broker's

@@ -39,8 +39,8 @@ type head struct {
 	epoch  uint64
 }
 
-// target is one recipient of a data frame, with the generation of its link and the
-// frame's number in it.
+// target is one recipient of a data frame, with the generation of the link to that recipient and
+// the frame's number in that generation.
 type target struct {
 	recipient  uint8
 	generation uint32
@@ -52,12 +52,12 @@ type target struct {
 type control struct {
 	incarnation, heard uint64 // hello
 	direct             bool   // hello: the recipient is heard without a detour. Not sent before format level 1
-	pair               uint64 // hello, unless both are founders: see pairOf
+	pair               uint64 // hello: a hash of both ends' names (see pairOf). Not sent between founders
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
 	number             uint64 // probe: number of the last frame written
 	received           uint64 // ack: bytes that have arrived in this generation
-	consumed           int64  // ack: cost consumed in this generation, minus the unconsumed cost of earlier ones
+	consumed           int64  // ack: the cost (bytes plus messageCost per message) consumed in this generation, minus the unconsumed cost of earlier generations
 }
 
 // data is a data frame's header after its head.
@@ -83,7 +83,7 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 	return h, b[headSize:], nil
 }
 
-// appendControl encodes a frame of any kind but datagram and data.
+// appendControl encodes a frame of any kind except kindDatagram and kindData.
 func appendControl(dst []byte, h head, c control) []byte {
 	le := binary.LittleEndian
 	dst = appendHead(dst, h)

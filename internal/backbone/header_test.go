@@ -100,8 +100,8 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// FuzzReceive feeds arbitrary bytes to a backbone that has peers, as a broker
-// of another version or a bug might.
+// FuzzReceive feeds arbitrary bytes to a backbone that has peers. A broker of another version, or one
+// with a bug, might send such bytes.
 func FuzzReceive(f *testing.F) {
 	r := newRecorder()
 	r.forget, r.take = true, false

@@ -9,13 +9,13 @@ type inLink struct {
 	epoch      uint64 // the sender's epoch
 	generation uint32 // 0: none yet
 
-	// State of the current generation:
+	// State of the current generation. A message's cost is its length plus messageCost.
 	next          uint64 // number of the next expected frame
 	broken        bool   // a number was skipped: later frames are ignored
 	received      uint64 // payload bytes
-	ackedReceived uint64 // received, as of the last ack
+	ackedReceived uint64 // the value of "received" in the last ack
 	consumed      int64  // cost consumed; starts at minus the unconsumed cost of earlier generations
-	ackedConsumed int64  // consumed, as of the last ack
+	ackedConsumed int64  // the value of "consumed" in the last ack
 	partial       []byte // an incomplete message of several frames. Invariant: len < cap == its total size
 
 	// Across generations: messages delivered to the owner and not yet consumed.
@@ -61,8 +61,8 @@ func (in *incoming) open(from uint8, epoch uint64, generation uint32) {
 	}
 }
 
-// begin starts a generation. Its sender gets no credit for messages of earlier
-// generations that the owner has not consumed yet.
+// begin starts a generation. The sender gets no credit for a message of an earlier generation until
+// the owner has consumed that message.
 func (l *inLink) begin(epoch uint64, generation uint32) {
 	*l = inLink{
 		epoch: epoch, generation: generation, next: 1, consumed: -l.unconsumed,
@@ -81,7 +81,7 @@ func (in *incoming) sendGap(to uint8, epoch uint64, generation uint32) {
 	in.b.control(in.class, to, kindGap, control{yours: epoch, generation: generation})
 }
 
-// data handles one frame, and passes on the message that it completes.
+// data handles one data frame. If the frame completes a message, data passes the message to the handler.
 func (in *incoming) data(from uint8, epoch uint64, b []byte) {
 	d, payload, err := parseData(b)
 	if err != nil {
@@ -100,12 +100,12 @@ func (in *incoming) data(from uint8, epoch uint64, b []byte) {
 	}
 }
 
-// accept checks a frame's number and adds it to its message. REQUIRES: mu held.
+// accept checks a frame's number and adds the frame to its message. REQUIRES: mu held.
 func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload []byte) ([]byte, bool) {
 	l := &in.mu.links[from]
 	switch {
 	case l.epoch != epoch || l.generation < t.generation || l.generation == 0:
-		// The open frame of that generation was lost.
+		// The "open" frame of that generation was lost.
 		in.sendGap(from, epoch, t.generation)
 		return nil, false
 	case l.generation > t.generation || l.broken:

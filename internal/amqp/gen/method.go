@@ -31,14 +31,14 @@ func (w *writer) method(c class, m method) error {
 	return nil
 }
 
-// natives are the Go types of the elementary types.
+// natives maps AMQP's elementary types to Go types.
 var natives = map[string]string{
 	"bit": "bool", "octet": "uint8", "short": "uint16", "long": "uint32", "longlong": "uint64",
 	"shortstr": "string", "longstr": "string", "timestamp": "time.Time", "table": "Table",
 }
 
-// parse writes the decoding statements. Adjacent bits share octets, the first in the lowest
-// bit (AMQP 0-9-1, section 4.2.5.2).
+// parse writes the decoding statements. Adjacent bit fields share an octet, and the first field is in
+// the lowest bit (AMQP 0-9-1, section 4.2.5.2).
 func (w *writer) parse(fields []field) {
 	bits := 0
 	for _, f := range fields {

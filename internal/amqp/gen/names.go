@@ -5,10 +5,10 @@ import "strings"
 // initialisms are the words that Go writes in capitals.
 var initialisms = map[string]string{"id": "ID"}
 
-// overrides lists the names that the function public does not convert by its usual rule.
+// overrides lists the names that the function "public" does not convert by its usual rule.
 var overrides = map[string]string{
 	"nowait":   "NoWait",
-	"reserved": "ClusterID", // the last property; its name in AMQP 0-8 and in RabbitMQ
+	"reserved": "ClusterID", // the last property, which AMQP 0-8 and RabbitMQ call cluster-id
 }
 
 // public turns a name of the specification into an exported Go name.

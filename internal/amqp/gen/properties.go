@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// properties writes the flags, the types in their order, and the struct with
-// its codec.
+// properties writes the flag constants of the properties, the list of their types, and the struct
+// Properties with its codec.
 func (w *writer) properties(c class) error {
 	if len(c.Fields) > 15 {
 		return fmt.Errorf("%d properties don't fit one short of flags", len(c.Fields))

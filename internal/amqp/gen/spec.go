@@ -69,7 +69,7 @@ func readSpec() (*spec, error) {
 }
 
 // extensions are RabbitMQ's additional methods. If the XML already defines one, the XML's
-// definition wins. The module's current XML has all except the class access.
+// definition wins. The module's current XML has all of them except the class "access".
 var extensions = []class{
 	{Name: "connection", Methods: []method{
 		{Name: "blocked", Index: 60, Fields: []field{{Name: "reason", Type: "shortstr"}}},
