@@ -16,14 +16,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// benchWindow is the limit of unconfirmed messages. benchSize is their size in bytes.
+// benchWindow is the limit of unconfirmed messages. benchSize is a message's size in bytes.
 const (
 	benchWindow = 500
 	benchSize   = 1024
 )
 
 // BenchmarkPublish compares the SDK's producer with plain amqp091-go, using one goroutine and a
-// window, against a broker that only confirms. "bare" publishes only a body. "bare with headers"
+// window. The broker does nothing but confirm. "bare" publishes only a body. "bare with headers"
 // adds the id and the two headers that make the SDK's messages idempotent. To see the SDK's own
 // overhead, compare "not idempotent" with "bare with id", and "idempotent" with "bare with
 // headers".
@@ -88,8 +88,7 @@ func benchSync(b *testing.B, m client.Message) {
 	})
 }
 
-// overheadRound is how many messages each side of BenchmarkOverhead publishes in
-// its turn.
+// overheadRound is how many messages each library publishes in one round of BenchmarkOverhead.
 const overheadRound = 20_000
 
 // BenchmarkOverhead publishes the same messages with amqp091-go and with the SDK in alternating
@@ -155,7 +154,7 @@ type spent struct {
 	allocations int64
 }
 
-// measured collects garbage, then runs a round and returns its cost.
+// measured runs the garbage collector, then runs a round and returns the round's cost.
 func measured(round func(int)) (s spent) {
 	runtime.GC()
 	var before, after runtime.MemStats
@@ -249,7 +248,8 @@ func startNull(b *testing.B) (url string) {
 	return f.url()
 }
 
-// serveNull behaves like play until the first publish. From then on it only counts publishes.
+// serveNull behaves like fakeConn.play until the first publish. From then on it only counts and
+// confirms publishes.
 func (c *fakeConn) serveNull() error {
 	reader := amqp.NewReader(c.socket, 131072)
 	if err := reader.ProtocolHeader(); err != nil {

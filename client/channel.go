@@ -21,10 +21,10 @@ type channel struct {
 	*amqp.Channel
 	session *session
 	closed  chan *amqp.Error // receives the reason when the channel closes, and is then closed
-	why     *amqp.Error      // the reason, once the send method has received it from closed
-	// returns receives unroutable messages. The library's reader sends a return before it completes
-	// the message's confirmation. So once a confirmation is done, any return for it has already
-	// arrived.
+	why     *amqp.Error      // the reason, once the send method has received it from "closed"
+	// The Go channel "returns" receives unroutable messages. The reader of amqp091-go sends a
+	// returned message there before it completes that message's confirmation. So once a
+	// confirmation is done, any return for the message has already arrived.
 	returns chan amqp.Return
 }
 
@@ -50,7 +50,7 @@ func openChannel(s *session) (*channel, error) {
 // only until the next message is encoded.
 type encoder struct {
 	name     string
-	producer any // the name, boxed once; nil if the producer is not idempotent
+	producer any // the name, converted to an interface once; nil if the producer is not idempotent
 	headers  Headers
 	ids      ids
 }
@@ -114,8 +114,8 @@ func (e *encoder) headersOf(m *Message, sequence int64) Headers {
 	for name, value := range m.Headers {
 		e.headers[name] = value
 	}
-	// A consumed message that is forwarded still has its first producer's headers. The broker would
-	// drop it as a duplicate.
+	// A consumed message that is forwarded still has its first producer's headers. If they were kept,
+	// the broker would drop the message as a duplicate.
 	delete(e.headers, producerHeader)
 	delete(e.headers, sequenceHeader)
 	if e.producer != nil {
@@ -140,7 +140,7 @@ func (p *Producer) open() *channel {
 		if err == nil {
 			return ch
 		}
-		// Usually the connection has just broken; otherwise it has no free channel.
+		// Usually the connection has just broken. The other cause is that it has no free channel.
 		p.client.config.Logger.Debug("no channel to publish on", "broker", s.from.address, "reason", err)
 		if s.pause(p.running, pauses.pause()) != nil {
 			return nil

@@ -16,13 +16,14 @@ type Client struct {
 	counts    counters
 	consuming *link
 
-	// running is cancelled when the client is closed. users counts the running consumers.
+	// The context "running" is cancelled when the client is closed. "users" counts the running
+	// consumers.
 	running context.Context
 	cancel  context.CancelFunc
 	users   sync.WaitGroup
 
-	rooms   sync.Map      // waitingRoom → opened, for delayed messages
-	opening chan struct{} // semaphore, held while a room is being declared
+	rooms   sync.Map      // waitingRoom → opened; a waiting room holds delayed messages
+	opening chan struct{} // semaphore, held while a waiting room is being declared
 
 	mu struct {
 		sync.Mutex
@@ -100,8 +101,8 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 	return fresh, nil
 }
 
-// Watch returns a channel that receives every later change of the client's connections. It is
-// closed when the client closes. A reader that falls behind misses the oldest changes.
+// Watch returns a channel that receives every later change of the client's connections. The channel
+// is closed when the client closes. A reader that falls behind misses the oldest changes.
 func (c *Client) Watch() <-chan Status { return c.watchers.watch() }
 
 // Stats returns the client's counters.
@@ -109,8 +110,8 @@ func (c *Client) Stats() Stats { return c.counts.snapshot() }
 
 // Close shuts the client down gracefully. Consumers stop taking deliveries and wait for their
 // handlers, producers wait for pending confirms, and then the connections close. If ctx ends first,
-// Close returns its error: unconfirmed messages fail with ErrClosed, and unacknowledged deliveries
-// are requeued. A second call waits until the first has finished or its own ctx ends.
+// Close returns ctx's error. Unconfirmed messages then fail with ErrClosed, and unacknowledged
+// deliveries are requeued. A second call waits until the first has finished or its own ctx ends.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	first := !c.mu.closed
@@ -148,7 +149,7 @@ func (c *Client) shutdown(ctx context.Context) error {
 	}
 	c.consuming.close()
 	for _, p := range producers {
-		p.stopped.Wait() // Their connection is gone.
+		p.stopped.Wait() // The producers' connection is closed by now.
 	}
 	c.watchers.notify(Status{Role: Consuming, State: Closed})
 	if publishing != nil {

@@ -60,7 +60,7 @@ func TestRetryAfterLostMajorityStoresMessageOnce(t *testing.T) {
 	for patient := deadline(t); c.Stats().Republished == 0; {
 		select {
 		case <-confirmation.Done():
-			t.Fatalf("the publish ended without a majority: %v, want it still pending", confirmation.Err())
+			t.Fatalf("the publish ended with %v although there is no majority, want it still pending", confirmation.Err())
 		case <-patient.Done():
 			t.Fatal("the message was not republished")
 		case <-time.After(10 * time.Millisecond):
@@ -79,8 +79,8 @@ func TestRetryAfterLostMajorityStoresMessageOnce(t *testing.T) {
 	}
 }
 
-// A client that is given one of three brokers learns of the others, and survives the loss of each
-// in turn.
+// A client that is given one of three brokers learns of the other two, and survives the loss of
+// each broker in turn.
 func TestClientFailsOverToAdvertisedBrokers(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t)

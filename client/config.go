@@ -35,9 +35,10 @@ type Config struct {
 	// DialTimeout bounds one connection attempt, including its TLS and AMQP handshakes. It also
 	// bounds each declaration that is repeated after a reconnect. Default 5 s.
 	DialTimeout time.Duration
-	// MinBackoff and MaxBackoff bound the pause after every broker has failed to connect, or after
-	// connections keep breaking within seconds. The pause doubles from MinBackoff to MaxBackoff, with
-	// jitter. MinBackoff is also the delay before a nacked message is retried. Default 50 ms and 5 s.
+	// MinBackoff and MaxBackoff bound the pause before the client connects again. The client pauses
+	// when it could connect to no broker, or when connections keep breaking within seconds. The pause
+	// doubles from MinBackoff to MaxBackoff, with jitter. MinBackoff is also the delay before a nacked
+	// message is retried. Default 50 ms and 5 s.
 	MinBackoff, MaxBackoff time.Duration
 	// Heartbeat is the heartbeat interval. The client drops a connection on which it has received
 	// nothing for 1.5 intervals. Default 10 s.

@@ -35,7 +35,7 @@ func (c Confirmation) Wait(ctx context.Context) error {
 }
 
 // promise signals that a message has its result. A resolved promise is called "kept". Its channel
-// is allocated only when a caller waits, since most callers check after the result has arrived.
+// is allocated only when a caller waits, since most callers ask only after the result has arrived.
 type promise struct{ channel atomic.Pointer[chan struct{}] }
 
 // keptChannel is a closed channel that all kept promises share.
@@ -67,8 +67,8 @@ func (p *promise) resolve() {
 
 func (p *promise) kept() bool { return p.channel.Load() == keptChannel }
 
-// recordsAhead is how many records are allocated at once. A Confirmation keeps all records of its
-// block in memory, but not their messages.
+// recordsAhead is how many records (values of type pending) are allocated at once, as one block. A
+// Confirmation keeps all records of its block in memory, but not their messages.
 const recordsAhead = 32
 
 // block holds the unused records of one allocation.

@@ -18,7 +18,7 @@ const (
 	// queue is empty.
 	idleTime = 50 * time.Millisecond
 	// refusedFor is how long a consumer retries when the broker refuses to resubscribe it. The broker
-	// may not have noticed yet that our previous connection is gone.
+	// may not have noticed yet that the client's previous connection is gone.
 	refusedFor = 30 * time.Second
 )
 
@@ -113,7 +113,7 @@ type consumer struct {
 	queue  string
 	tag    string
 	logger *slog.Logger
-	// current is the newest subscription; nil before the first.
+	// The field "current" is the newest subscription, or nil if there has been none.
 	current *subscription
 }
 
@@ -173,7 +173,7 @@ func whyEnded(ctx context.Context) error {
 }
 
 // Deliveries yields a queue's deliveries, across reconnects, until ctx ends or the loop exits.
-// Settle each delivery before the loop exits; unsettled deliveries are then requeued.
+// Settle each delivery before the loop exits: when it exits, unsettled deliveries are requeued.
 //
 //	for d, err := range c.Deliveries(ctx, "orders", client.ConsumerConfig{}) {
 //		if err != nil {
@@ -212,7 +212,7 @@ func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerCo
 
 // each calls yield with each delivery. It returns nil when ctx ends, yield returns false, or an
 // UntilEmpty consumer finds the queue empty. It returns ErrClosed when the client closes, and
-// another error if the queue can't be consumed. Deliveries can be settled until close.
+// another error if the queue can't be consumed. Deliveries can be settled until k.close is called.
 func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 	for {
 		s, err := k.attach(ctx)
@@ -270,7 +270,7 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 				continue
 			}
 			if empty, err := s.empty(); err != nil || !empty {
-				continue // An error has closed the AMQP channel, and so the deliveries channel too.
+				continue // An error closes the AMQP channel, and therefore also the Go channel s.deliveries.
 			}
 			// Deliveries in flight arrive before the reply to the cancel.
 			s.cancel()

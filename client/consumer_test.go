@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// consume runs Consume in the background. stop ends it and returns its error.
+// consume runs Consume in the background. The returned function ends it and returns its error.
 func consume(t testing.TB, c *client.Client, queue string, config client.ConsumerConfig, handler client.Handler) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -180,8 +180,8 @@ func TestStoppingConsumerWaitsForHandlers(t *testing.T) {
 }
 
 // A blocked handler occupies one of the consumer's goroutines. When the consumer stops, the
-// handler's context ends after Drain. A handler that ignores this is abandoned, and its message is
-// requeued.
+// handler's context ends after the time ConsumerConfig.Drain. A handler that ignores its context is
+// abandoned, and its message is requeued.
 func TestConsumeAbandonsHandlerThatIgnoresCancellation(t *testing.T) {
 	parallel(t)
 	c := setup(t)
@@ -235,7 +235,7 @@ func TestDeliveriesLoopRequeuesUnsettledMessagesOnExit(t *testing.T) {
 		case 1:
 			err = d.Ack()
 			if again := d.Ack(); !errors.Is(again, client.ErrSettled) {
-				t.Errorf("a second ack: %v, want ErrSettled", again)
+				t.Errorf("a second Ack returned %v, want ErrSettled", again)
 			}
 		case 2:
 			err = d.Reject()

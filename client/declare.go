@@ -92,8 +92,8 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor is how long restore retries a queue that another connection has locked. The lock may
-// belong to our own previous connection, if the broker has not noticed its end yet.
+// lockedFor is how long restore retries a queue that another connection has locked. That may be the
+// client's own previous connection, if the broker has not yet noticed that it has ended.
 const lockedFor = 3 * time.Second
 
 // restore repeats declarations on a new connection. It logs and skips a declaration that the broker
@@ -113,12 +113,12 @@ func restore(ctx context.Context, s *session, list []Declaration, timeout time.D
 			if err := sleep(ctx, pauses.pause()); err != nil {
 				return err
 			}
-			from = 0 // Start over: the old connection's end may delete objects that were just declared.
+			from = 0 // Start over: when the old connection ends, the broker may delete objects that were just declared.
 			continue
 		}
 		id := list[from+n].id()
 		logger.Warn("declaration refused after a reconnect", "kind", id.kind, "name", id.name, "reason", err)
-		from += n + 1 // The refusal has closed the channel.
+		from += n + 1 // The refusal has closed the channel, so declare the rest on a new one.
 	}
 	return nil
 }
@@ -212,8 +212,8 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	return nil
 }
 
-// warnOf logs the fields of a queue that the broker accepts but ignores, so that the user does not
-// rely on them.
+// warnOf logs a warning if a queue has fields that the broker accepts but ignores, so that the user
+// does not rely on them.
 func (c *Client) warnOf(item Declaration) {
 	q, is := item.(Queue)
 	if !is || q.Copies <= 0 {
@@ -224,9 +224,9 @@ func (c *Client) warnOf(item Declaration) {
 	}
 }
 
-// Delete deletes queues (with their messages), exchanges and bindings, and stops declaring them
-// after reconnects, even if it fails. A missing item is not an error. A Queue or an Exchange needs
-// only its Name.
+// Delete deletes queues (with their messages), exchanges and bindings. The client stops declaring
+// them after reconnects, even if the deletion fails. A missing item is not an error. A Queue or an
+// Exchange needs only its Name.
 func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		id := item.id()

@@ -69,13 +69,13 @@ type ctl struct {
 	api            *api.Client
 	in             io.Reader
 	out, err       io.Writer // both escape control characters
-	styled         io.Writer // out without escaping, for bold titles
+	styled         io.Writer // like "out", but without escaping; for bold titles
 	options        map[string]string
 	quiet, headers bool
 }
 
-// valueOptions lists the options that take a value, and switches lists those that don't. Both map
-// to keys of ctl.options.
+// valueOptions lists the options that take a value. The map "switches" lists the options that take
+// none. Both translate an option to its key in ctl.options.
 var (
 	valueOptions = map[string]string{
 		"-n": "node", "--node": "node", "-t": "timeout", "--timeout": "timeout", "-p": "vhost", "--vhost": "vhost", "--formatter": "formatter",
@@ -224,7 +224,7 @@ func printHelp(w io.Writer, name string) {
 const startPoll = 100 * time.Millisecond
 
 // connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
-// waits is set, it waits for the local broker to start.
+// the argument "waits" is true, connect waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv("MIRRORMQ_API"); list != "" {
 		return x.connectToAny(ctx, strings.Split(list, ","))
@@ -234,7 +234,7 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 		if err == nil {
 			x.broker = access.Broker
 			if access.API == "" {
-				return fail(exitUnavailable, "%s serves no HTTP without TLS: set MIRRORMQ_API to its URL, with user and password", access.Broker)
+				return fail(exitUnavailable, "%s serves HTTP only over TLS or not at all: set MIRRORMQ_API to its URL, with user and password", access.Broker)
 			}
 			if x.api, err = api.New(access.API); err == nil {
 				x.api.UseAccess(access)
@@ -277,19 +277,19 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 	return x.checkNode()
 }
 
-// checkNode rejects a --node that names a different broker. It accepts RabbitMQ's default node
-// name, rabbit@HOST.
+// checkNode returns an error if --node is not the name of the connected broker. It also accepts
+// RabbitMQ's default node name, rabbit@HOST.
 func (x *ctl) checkNode() error {
 	node := x.options["node"]
 	name, host, _ := strings.Cut(node, "@")
 	if node == "" || node == x.broker || name == x.broker || host == x.broker || name == "rabbit" && (host == "" || host == "localhost" || host == hostName()) {
 		return nil
 	}
-	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker of this machine is %s, and manages all of its cluster", node, x.broker)
+	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker on this machine is %s, and it manages the whole cluster", node, x.broker)
 }
 
 func hostName() string {
-	name, _ := os.Hostname() // An empty name matches no other node.
+	name, _ := os.Hostname() // On an error the name is empty, so it matches no other host.
 	short, _, _ := strings.Cut(name, ".")
 	return short
 }
@@ -300,7 +300,7 @@ func localAccess() (*localaccess.Access, error) {
 	access, err := localaccess.Read(data)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fail(exitUnavailable, "there is no broker in %s: name its data directory in MIRRORMQ_DATA, or its API in MIRRORMQ_API", data)
+		return nil, fail(exitUnavailable, "there is no broker in %s: set MIRRORMQ_DATA to the broker's data directory, or MIRRORMQ_API to the URL of its API", data)
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fail(exitUnavailable, "Only root or the user who runs the broker can manage it: %v", err)
 	}

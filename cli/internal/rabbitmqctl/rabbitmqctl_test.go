@@ -146,10 +146,10 @@ func TestNamesAreEscapedOnTerminalsOnly(t *testing.T) {
 		terminal := &ui.Frame{}
 		clitest.Execute(t.Context(), strings.Fields("mirrormq "+line), nil, terminal, terminal)
 		if want := `\u001b[2J\u009b\u202e`; !strings.Contains(terminal.String(), want) {
-			t.Errorf("%s on a terminal: %q, want %s", line, terminal.String(), want)
+			t.Errorf("%s printed %q on a terminal, want it to contain %s", line, terminal.String(), want)
 		}
 		if piped := clitest.Run(t, "", strings.Fields(line)...).Stdout; !strings.Contains(piped, "\u009b\u202e") {
-			t.Errorf("%s into a pipe: %q, want the name unchanged", line, piped)
+			t.Errorf("%s printed %q into a pipe, want the name unchanged", line, piped)
 		}
 	}
 }

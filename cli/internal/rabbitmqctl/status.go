@@ -35,7 +35,7 @@ func printVersion(ctx context.Context, x *ctl, _ []string) error {
 	return nil
 }
 
-// ready returns nil if the broker serves clients.
+// ready returns nil if the broker is ready to serve clients.
 func (x *ctl) ready(ctx context.Context) error { return x.api.Probe(ctx, "/readyz") }
 
 func checkRunning(ctx context.Context, x *ctl, _ []string) error {

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Patterns are used instead of a URI parser, because errors often quote malformed URIs. They also
-// hide the user name, because NATS puts its token there, and the key file password in the query of
-// RabbitMQ's URIs.
+// Patterns are used instead of a URI parser, because errors often quote malformed URIs. Besides the
+// password, the patterns hide the user name, because NATS puts its token there. They also hide the
+// query parameter "password", which holds the password of a key file in RabbitMQ's URIs.
 var (
 	userInfo      = regexp.MustCompile(`://\S*@`)
 	queryPassword = regexp.MustCompile(`([?&]password=)[^\s&"]+`)

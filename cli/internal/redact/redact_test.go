@@ -17,7 +17,7 @@ func TestURIsLoseTheirCredentials(t *testing.T) {
 		"like nats://user:password@host":        "like nats://user:password@host",
 	} {
 		if got := URIs(text); got != want {
-			t.Errorf("%s: got %s, want %s", text, got, want)
+			t.Errorf("URIs(%s) = %s, want %s", text, got, want)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // checkServing prints what a broker would do with config, or returns all errors that would prevent
-// its start.
+// the broker from starting.
 func checkServing(c *cli.Context, config broker.Config) error {
 	o, err := broker.Check(config)
 	if address := c.String("pprof"); address != "" && address != "-" {
@@ -76,7 +76,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	if o.FreeDisk >= 0 {
 		wait := ""
 		if o.FreeDisk < c.DiskFreeLimit {
-			wait = ", so they would wait now"
+			wait = ", so publishers would wait now"
 		}
 		add("disk", "%s free; publishers wait below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
 	}

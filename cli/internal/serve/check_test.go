@@ -46,7 +46,7 @@ func TestCheckDoesNotChangeTheData(t *testing.T) {
 		t.Helper()
 		r := clitest.Run(t, "", "serve", "--check", "--data", data, "--amqp", "127.0.0.1:0", "--http", "-").Want(t, exit.OK)
 		if !strings.Contains(r.Stdout, want) || r.Stderr != "" {
-			t.Errorf("want %q in: %s%s", want, r.Stdout, r.Stderr)
+			t.Errorf("want %q on stdout and nothing on stderr, got: %s%s", want, r.Stdout, r.Stderr)
 		}
 	}
 	check(data + ": new")
@@ -120,7 +120,7 @@ func TestSystemdDoesNotRestartAfterPermanentErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d %d %d\n", exit.Usage, exit.NotFound, exit.Refused, exit.Damaged); !strings.Contains(string(unit), want) {
-		t.Errorf("the unit has no %q", want)
+		t.Errorf("the systemd unit does not contain %q", want)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestCheckPrintsCertificateExpiry(t *testing.T) {
 		r := clitest.Run(t, "", "serve", "--check", "--data", t.TempDir(), "--amqp", "-", "--http", "-",
 			"--amqps", "127.0.0.1:0", "--tls-cert", own.CertFile, "--tls-key", own.KeyFile).Want(t, exit.OK)
 		if want := own.CertFile + c.want + c.end.UTC().Format(time.DateOnly); !strings.Contains(r.Stdout, want) || r.Stderr != "" {
-			t.Errorf("want %q in: %s%s", want, r.Stdout, r.Stderr)
+			t.Errorf("want %q on stdout and nothing on stderr, got: %s%s", want, r.Stdout, r.Stderr)
 		}
 	}
 }

@@ -8,14 +8,14 @@ import (
 )
 
 // childAttributes puts a child into a process group of its own, so that a Ctrl-C at the console
-// reaches only us, and Ctrl-Break can reach the child alone.
+// reaches only the parent, and Ctrl-Break can be sent to the child alone.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
 }
 
-// askToStop sends Ctrl-Break to ask a process to exit cleanly. Without a console it kills the
-// process, which loses no confirmed messages. An error from Kill means that the process has already
-// exited.
+// askToStop sends Ctrl-Break to ask a process to exit cleanly. If there is no console, it kills the
+// process instead. No confirmed messages are lost that way. An error from Kill means that the
+// process has already exited.
 func askToStop(p *os.Process) {
 	if windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(p.Pid)) != nil {
 		_ = p.Kill()

@@ -51,10 +51,10 @@ Examples:
 			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "same as serve"},
 			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` of the brokers", DefaultText: "same as serve"},
 			&cli.StringFlag{Name: "data", Value: "mirrormq-data", Usage: "`DIR` that holds one data directory per broker; created if missing"},
-			&cli.IntFlag{Name: "amqp-port", Value: 5672, Usage: "first `PORT` for AMQP; 0 for free ones"},
-			&cli.IntFlag{Name: "http-port", Value: 15672, Usage: "first `PORT` for the management API; 0 for free ones"},
+			&cli.IntFlag{Name: "amqp-port", Value: 5672, Usage: "first `PORT` for AMQP; 0 picks free ports"},
+			&cli.IntFlag{Name: "http-port", Value: 15672, Usage: "first `PORT` for the management API; 0 picks free ports"},
 			&cli.IntFlag{Name: "prometheus-port", Usage: "first `PORT` for metrics under RabbitMQ's names", DefaultText: "20 above --http-port"},
-			&cli.IntFlag{Name: "backbone-port", Value: 6222, Usage: "first `PORT` for traffic between the brokers; 0 for free ones"},
+			&cli.IntFlag{Name: "backbone-port", Value: 6222, Usage: "first `PORT` for traffic between the brokers; 0 picks free ports"},
 			&cli.BoolFlag{Name: "restart", Usage: "start a broker again when it dies"},
 		},
 		Action:      runCluster,
@@ -62,7 +62,7 @@ Examples:
 	}
 }
 
-// runCluster runs a cluster until a signal, or until no broker is left.
+// runCluster runs a cluster until a signal arrives, or until no broker is left.
 func runCluster(c *cli.Context) error {
 	signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of the output exits.
 	out := newPrefixes(c.App.ErrWriter)
@@ -78,7 +78,7 @@ func runCluster(c *cli.Context) error {
 	stopListening := l.killOnSignal(ctx)
 	defer stopListening()
 	if files.IsDirectory(filepath.Join(l.data, "log", "wal")) {
-		l.say("%s is also the data directory of a single broker; this cluster doesn't have its messages: %s serve --data %s starts that broker", l.data, ui.ProgramName(), ui.ShellWord(l.data))
+		l.say("%s is also the data directory of a single broker, whose messages this cluster doesn't have; to start that broker, run: %s serve --data %s", l.data, ui.ProgramName(), ui.ShellWord(l.data))
 	}
 	l.run(ctx)
 	switch cause := context.Cause(ctx); {
@@ -162,7 +162,7 @@ type localCluster struct {
 	say     func(format string, args ...any)
 	// fail ends the cluster with an error.
 	fail context.CancelCauseFunc
-	// kill is closed to kill the brokers instead of waiting for a clean stop.
+	// The channel "kill" is closed to kill the brokers instead of waiting for a clean stop.
 	kill chan struct{}
 	// wasReady is set once all brokers have become ready.
 	wasReady atomic.Bool

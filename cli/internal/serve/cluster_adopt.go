@@ -18,8 +18,8 @@ const adoptPoll = 100 * time.Millisecond
 // adoptProofTime is the timeout of one call to provesItself.
 const adoptProofTime = 5 * time.Second
 
-// adopt waits until the user restarts the broker manually, and then watches that process as run
-// does. It can't get the exit code, because the process is not a child.
+// adopt waits until the user restarts the broker manually, and then watches that process as
+// localBroker.run does. adopt can't get the exit code, because the process is not a child.
 func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started func()) error {
 	p := b.successor(ctx)
 	for ; p == nil; p = b.successor(ctx) { // successor runs once more after ctx has ended.

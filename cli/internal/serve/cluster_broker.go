@@ -36,8 +36,8 @@ type localBroker struct {
 	out           *prefixed
 	pid           atomic.Int64  // 0 while it does not run
 	ended         chan struct{} // closed once it won't be restarted
-	// stopError is the result of a requested stop. removed is set if the broker exited because it was
-	// removed from the cluster. Read both only after ended is closed.
+	// stopError is the result of a requested stop. "removed" is set if the broker exited because it
+	// was removed from the cluster. Read both only after the channel "ended" is closed.
 	stopError error
 	removed   bool
 }
@@ -60,8 +60,9 @@ type event struct {
 }
 
 // supervise runs the broker until ctx ends or the broker is removed from the cluster. With
-// --restart it restarts a broker that dies; otherwise it adopts the broker when the user restarts
-// it. The last event is always brokerGaveUp.
+// --restart, supervise restarts a broker that dies. Without that flag, it waits for the user to
+// restart the broker and then watches the new process (adopt). The last event is always
+// brokerGaveUp.
 func (b *localBroker) supervise(ctx context.Context, l *localCluster, events chan<- event) {
 	defer func() {
 		close(b.ended)
@@ -102,8 +103,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 	}
 }
 
-// run starts the broker's process and waits for it to exit. See watch for the effects of ctx and
-// kill.
+// run starts the broker's process and waits for it to exit. See localBroker.watch for the effects
+// of ctx and the channel "kill".
 func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started func()) error {
 	if ctx.Err() != nil {
 		return nil
@@ -126,8 +127,9 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
 }
 
-// watch calls wait, which blocks until the broker's process exits, and returns the result. When ctx
-// ends, watch asks the process to stop. If kill is then closed, it kills the process.
+// watch calls the function "wait", which blocks until the broker's process exits, and returns the
+// result. When ctx ends, watch asks the process to stop. If the channel "kill" is then closed,
+// watch kills the process.
 func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
 	b.pid.Store(int64(p.Pid))
 	defer b.pid.Store(0)
@@ -143,7 +145,7 @@ func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan stru
 		}
 		select {
 		case <-kill:
-			_ = p.Kill() // Fails if it has ended.
+			_ = p.Kill() // Kill fails if the process has ended.
 		case <-ended:
 		}
 	})

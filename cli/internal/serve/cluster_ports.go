@@ -55,13 +55,13 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 }
 
 // prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
-// dashboards. An address is "-" (disabled) if it collides with one in others, or if the user asked
+// dashboards. An address is "-" (disabled) if it is also in the list "others", or if the user asked
 // for arbitrary free ports.
 func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, error) {
 	const aboveHTTP = 15692 - 15672
 	first := c.Int("prometheus-port")
 	if c.IsSet("prometheus-port") && (first < 0 || first+n-1 > 65535) {
-		return nil, exit.Usagef("--prometheus-port %d: from 0, for none, to %d", first, 65536-n)
+		return nil, exit.Usagef("--prometheus-port %d: use 0 for no metrics, or a port up to %d", first, 65536-n)
 	}
 	if !c.IsSet("prometheus-port") && c.Int("http-port") > 0 {
 		first = c.Int("http-port") + aboveHTTP
@@ -78,8 +78,8 @@ func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, erro
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// takenOf checks n ports starting at first, and returns the ports in use. It returns nil if first
-// is 0.
+// takenOf checks n consecutive ports, starting at the port "first", and returns the ports in use.
+// It returns nil if "first" is 0.
 func takenOf(first, n int) (taken []int) {
 	for port := first; first > 0 && port < first+n; port++ {
 		l, err := net.Listen("tcp", loopback(port))
@@ -92,8 +92,8 @@ func takenOf(first, n int) (taken []int) {
 	return taken
 }
 
-// freeFrom returns the start of the next n free ports. It searches in steps of 100, which are easy
-// to remember. If it finds none it returns 0, which means any free port.
+// freeFrom returns the start of the next n free ports. It searches in steps of 100, so that the
+// ports are easy to remember. If it finds none it returns 0, which means any free port.
 func freeFrom(first, n int) int {
 	for first += 100; first+n-1 <= 65535; first += 100 {
 		if len(takenOf(first, n)) == 0 {
@@ -187,8 +187,8 @@ func listenerOf(err error) string {
 	return "another process"
 }
 
-// processWith names the process that has a file open. It returns "" if none of this user's
-// processes does.
+// processWith returns the name of the process that has a file open. It returns "" if none of this
+// user's processes has the file open.
 func processWith(file string) string {
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // Fails for bad patterns only.
 	for _, path := range descriptors {
@@ -198,7 +198,7 @@ func processWith(file string) string {
 		process := filepath.Dir(filepath.Dir(path))
 		name, _ := os.ReadFile(filepath.Join(process, "comm"))
 		command, _ := os.ReadFile(filepath.Join(process, "cmdline"))
-		if strings.Contains(string(command), "rabbit") { // Its process is called beam.smp.
+		if strings.Contains(string(command), "rabbit") { // RabbitMQ's process is called beam.smp.
 			name = []byte("RabbitMQ")
 		}
 		return fmt.Sprintf("%s (pid %s)", strings.TrimSpace(string(name)), filepath.Base(process))

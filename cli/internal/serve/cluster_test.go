@@ -114,7 +114,7 @@ func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 	counted := regexp.MustCompile(`/ +q +classic +running +2 +0 `)
 	for name, api := range l.http {
 		if r := clitest.Run(t, "", "queues", "--api", api).Want(t, exit.OK); !counted.MatchString(r.Stdout) {
-			t.Errorf("queues at %s: got %s, want a match for %v", name, r.Stdout, counted)
+			t.Errorf("the command queues at broker %s printed %s, want a match for %v", name, r.Stdout, counted)
 		}
 	}
 
@@ -129,7 +129,7 @@ func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 			t.Errorf("want %q in: %s", want, r.Stdout)
 		}
 	}
-	// Use JSON: on a slow machine, later promotions may push this one out of the table.
+	// Use JSON: on a slow machine, later promotions may push the first promotion out of the table.
 	r = clitest.Run(t, "", "status", "--json", "--api", l.http[second]).Want(t, exit.OK)
 	if !regexp.MustCompile(`"reason": "(gone|silent)"`).MatchString(r.Stdout) {
 		t.Errorf("no broker was promoted to replace %s: %s", leader, r.Stdout)
@@ -145,7 +145,7 @@ func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 	}
 }
 
-func TestTransferByAnyBroker(t *testing.T) {
+func TestAnyBrokerCanOrderALeaderTransfer(t *testing.T) {
 	t.Parallel()
 	l := clusterAt(t)
 	for _, to := range []string{"b2", "b3"} { // One of them may already lead the group.
@@ -160,7 +160,7 @@ func TestTransferByAnyBroker(t *testing.T) {
 			r = clitest.Run(t, "", "status", "--api", api).Want(t, exit.OK)
 		}
 		if !told.MatchString(r.Stdout) {
-			t.Errorf("status of %s does not show the ordered transfer to b3: %s", name, r.Stdout)
+			t.Errorf("the status at broker %s does not show the transfer to b3 with the reason \"ordered\": %s", name, r.Stdout)
 		}
 	}
 	clitest.Run(t, "", "transfer", "1", "b9", "--api", l.http["b1"]).Want(t, exit.Refused, `no broker "b9"`)
@@ -216,7 +216,7 @@ func TestAClusterStartsQuietlyAndEndsWithItsLastBroker(t *testing.T) {
 	before, _, _ := strings.Cut(text, "\n3 brokers are ready")
 	for line := range strings.Lines(before) {
 		if !strings.Contains(line, "level=WARN") { // A stalled machine may cause warnings.
-			t.Errorf("want only warnings before the welcome, got: %s", line)
+			t.Errorf("want only warnings before the line \"3 brokers are ready\", got: %s", line)
 		}
 	}
 	for name := range l.pids {
@@ -231,9 +231,9 @@ func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
 	p.Stderr.WaitFor(t, "b1 did not start: exit status 2")
 }
 
-// A removed broker is not restarted, whether it was running or dead at its removal. The other
-// brokers are restarted.
-func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
+// A removed broker is not started again, whether it was running or dead at its removal. The other
+// brokers are started with the cluster as usual.
+func TestAClusterContinuesWithoutARemovedBroker(t *testing.T) {
 	t.Parallel()
 	for _, dead := range []bool{false, true} {
 		t.Run(fmt.Sprint("dead: ", dead), func(t *testing.T) {
@@ -389,7 +389,7 @@ func TestASecondSignalKillsBrokersThatDoNotStop(t *testing.T) {
 	<-done
 	stop()
 	if !l.killed() || l.unclean() == nil {
-		t.Errorf("killed %t, error %v; want a kill and an unclean stop", l.killed(), l.unclean())
+		t.Errorf("killed() = %t and unclean() = %v, want true and an error", l.killed(), l.unclean())
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// awaitReady waits until every broker is ready. It returns false if a member exits for good or ctx
-// ends first.
+// awaitReady waits until every broker is ready. It returns false if ctx ends first, or if a member
+// exits and won't be restarted.
 func (l *localCluster) awaitReady(ctx context.Context) bool {
 	for _, b := range l.brokers {
 		for b.isMember() && !b.ready(ctx) {

@@ -21,7 +21,7 @@ import (
 // maxConfig bounds a configuration file, in bytes.
 const maxConfig = 1 << 20
 
-// configFile is the file that --config names. The zero value means no file.
+// configFile is the file given with --config. The zero value means no file.
 type configFile struct {
 	path    string
 	lines   map[string]int // line number of each flag that the file has set
@@ -111,8 +111,8 @@ func (f configFile) parse(text []byte) (*yaml.Node, error) {
 	}
 }
 
-// parserLine matches the prefix of a YAML error. Its line number is unreliable: it may be missing,
-// or one too low.
+// parserLine matches the prefix of a YAML error. The line number in that prefix is unreliable: it
+// may be missing, or too low by one.
 var parserLine = regexp.MustCompile(`^yaml: (line \d+: )?`)
 
 // firstBadLine returns the number of the first line that makes text invalid YAML, counting from 1.
@@ -169,8 +169,8 @@ func checkKey(path string, key *yaml.Node, names []string, seen map[string]int) 
 }
 
 // configValue converts a YAML value to its command-line form. Only two keys accept more than a
-// scalar. cluster takes a list of b1=HOST:PORT or a mapping of b1: HOST:PORT, and join takes a list
-// of addresses.
+// scalar. The key "cluster" takes a list of b1=HOST:PORT or a mapping of b1: HOST:PORT. The key
+// "join" takes a list of addresses.
 func configValue(key string, value *yaml.Node) (string, error) {
 	switch {
 	case value.Kind == yaml.ScalarNode && value.Tag != "!!null":

@@ -65,7 +65,7 @@ func TestPrecedenceOfFlagsVariablesAndFile(t *testing.T) {
 	}
 	if c.Name != "line" || c.Data != "variable" || c.AMQP != "127.0.0.1:1" || c.Heartbeat != 5*time.Second ||
 		c.MaxMessageSize != 1<<20 || c.Groups != 3 || c.HTTP != "127.0.0.1:15672" {
-		t.Fatalf("the configuration is %+v, want the precedence command line, variable, file, default", c)
+		t.Fatalf("the configuration is %+v, want this order of precedence: command line, variable, file, default", c)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestEveryServeFlagHasAVariableAndAConfigKey(t *testing.T) {
 		}
 		want := "MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if env, ok := f.(cli.DocGenerationFlag); !ok || len(env.GetEnvVars()) != 1 || env.GetEnvVars()[0] != want {
-			t.Errorf("--%s has no variable %s", name, want)
+			t.Errorf("--%s lacks the environment variable %s", name, want)
 		}
 	}
 }

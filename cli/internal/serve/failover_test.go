@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// The test kills the broker that leads the queue while publish and consume are connected to it.
-// Both commands continue, and no message is lost or printed twice.
+// The test kills the broker that leads the queue while the commands "publish" and "consume" are
+// connected to that broker. Both commands continue, and no message is lost or printed twice.
 func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 	t.Parallel()
 	l := clusterAt(t)

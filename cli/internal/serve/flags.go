@@ -24,8 +24,9 @@ func envName(flag string) []string {
 	return []string{"MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
 }
 
-// serveFlags returns the flags of serve. Sizes and shares are strings that serveConfig parses, so
-// that the command line, variables and the file all produce the same errors.
+// serveFlags returns the flags of the command "serve". Sizes and shares of memory are strings that
+// serveConfig parses, so that the command line, environment variables and the configuration file
+// all produce the same errors.
 func serveFlags() []cli.Flag {
 	text := func(name, value, use string) cli.Flag {
 		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
@@ -45,16 +46,16 @@ func serveFlags() []cli.Flag {
 		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; reloaded automatically when renewed"),
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
 		text("tls-client-ca", "", "clients of --amqps must show a certificate that this CA signed: PEM file at `PATH`"),
-		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; - for none", DefaultText: "as --amqp; for 0.0.0.0 the host of this broker in --cluster"},
-		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "the same for --amqps: `HOST[:PORT]`", DefaultText: "the host of --advertise-amqp, or as --amqps"},
+		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; - for none", DefaultText: "same as --amqp; if that is 0.0.0.0, this broker's host in --cluster"},
+		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqps", DefaultText: "the host of --advertise-amqp, or same as --amqps"},
 		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
 		text("admin-password-file", "", "the administrator's password: the file at `PATH`"),
 		text("admin-password", "", "the administrator's `PASSWORD`; use the variable, because other users can see the command line"),
 		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless the cluster last loaded the same ones; deletes nothing"),
 		text("http", "127.0.0.1:15672", "`ADDRESS` for the management API, metrics and health; - for none"),
-		text("https", "", "`ADDRESS` for the same over TLS; - for none"),
+		text("https", "", "`ADDRESS` for the management API, metrics and health over TLS; - for none"),
 		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
-		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose --fsync-interval); never (it may lose more)"),
+		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose the writes of one --fsync-interval); never (a power loss may lose more)"),
 		duration("fsync-interval", 100*time.Millisecond, "`TIME` between fsyncs with --fsync interval"),
 		duration("commit-delay", 0, "delay publishes up to `TIME` after the previous batch, to share fsyncs; saves work, and lowers latency under overload"),
 		text("ack-quorum", "majority", "confirm publishes at `QUORUM` copies: leader, a number, majority or all"),
@@ -73,14 +74,14 @@ func serveFlags() []cli.Flag {
 		duration("stop-timeout", 30*time.Second, "`TIME` that a clean stop may take"),
 		text("cluster", "", "all brokers of the cluster, the same list for each: `b1=HOST:PORT,b2=…` (backbone addresses)"),
 		text("join", "", "with an empty data directory, join a running cluster through the backbone `ADDRESS` of any of its brokers: HOST:PORT,…"),
-		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this broker's address in --cluster; with --join 0.0.0.0:6222"},
+		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this broker's address in --cluster, or 0.0.0.0:6222 with --join"},
 		text("cluster-secret-file", "", "secret shared by the brokers: the file at `PATH`; required unless the brokers use TLS or all listen on loopback"),
 		text("cluster-secret", "", "the `SECRET` itself; use the variable, because other users can see the command line"),
 		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this broker's host in --cluster: PEM file at `PATH`"),
 		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
 		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
-		duration("publish-timeout", 30*time.Second, "nack a publish after `TIME` in which no leader completed it or any earlier publish"),
+		duration("publish-timeout", 30*time.Second, "nack a publish if, for `TIME`, no leader has completed it or any earlier publish"),
 	}
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
@@ -168,13 +169,13 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.ClusterSecret, err = clusterSecret(c)
 	refuse(err)
 	config.FrameMax = int(frameMax)
-	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // 0 would be the broker's default.
+	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // The broker would replace 0 by its default.
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)
 	return config, exit.Join(append(errs, checkServe(c, &config)...)...)
 }
 
-// parseCluster reads a list of names and addresses; nil when it is empty.
+// parseCluster parses a list of names and addresses. It returns nil if the list is empty.
 func parseCluster(list string) (map[string]string, error) {
 	if list == "" {
 		return nil, nil
@@ -225,7 +226,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 // minWatermark is the smallest accepted memory limit. Every broker needs more than this.
 const minWatermark = 1 << 20
 
-// parseWatermark reads a share of memory (0.4, 40%) or a size, into bytes.
+// parseWatermark parses a share of memory (0.4, 40%) or a size, and returns the limit in bytes.
 func parseWatermark(s string, total int64) (int64, error) {
 	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
 	if share, err := strconv.ParseFloat(text, 64); err == nil && (percent || share <= 1) {
@@ -233,14 +234,14 @@ func parseWatermark(s string, total int64) (int64, error) {
 			share /= 100
 		}
 		if !(share > 0 && share <= 1) {
-			return 0, exit.Usagef("--memory-high-watermark %s: a share is above 0 and at most 1", s)
+			return 0, exit.Usagef("--memory-high-watermark %s: a share must be above 0 and at most 1", s)
 		}
 		if total == 0 {
 			return 0, exit.Errorf(exit.Usage, "give a size: --memory-high-watermark 2GiB", "cannot find out how much memory this machine has")
 		}
 		return int64(share * float64(total)), nil
 	}
-	// A share of 4 instead of 0.4 must not become 4 bytes.
+	// If the user writes the share 4 instead of 0.4, the limit must not become 4 bytes.
 	n, err := bytesize.Parse(s)
 	if err != nil || n < minWatermark {
 		return 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)

@@ -30,11 +30,11 @@ func TestServeAcceptsTheKubernetesArguments(t *testing.T) {
 			t.Errorf("want %s in a cluster of %d brokers, got %s in %v", want, len(all), config.Name, config.Cluster)
 		}
 		if config.Data != pod.Data || config.AdminUser == "" || config.AdminPassword != "secret" || config.ClusterSecret == "" {
-			t.Errorf("%s: data in %s, administrator %q; want the pod's volume, an administrator and both secrets", pod.Name, config.Data, config.AdminUser)
+			t.Errorf("pod %s has its data in %s and the administrator %q; want the pod's volume, an administrator and both secrets", pod.Name, config.Data, config.AdminUser)
 		}
 		for _, other := range all {
 			if address := config.Cluster[other.Name]; address != other.Name+"."+other.Service+".shop.svc:6222" {
-				t.Errorf("%s has %s at the address %q, want the pod's DNS name", pod.Name, other.Name, address)
+				t.Errorf("pod %s lists broker %s at the address %q, want that broker's DNS name", pod.Name, other.Name, address)
 			}
 		}
 	}

@@ -73,8 +73,8 @@ func logDirectory(c *cli.Context) (string, error) {
 	return args[0], nil
 }
 
-// brokerBelow returns the first broker directory that mirrormq cluster has created in data. It
-// returns "" if there is none, or if data is itself a broker's directory.
+// brokerBelow returns the first broker directory that "mirrormq cluster" has created in the
+// directory "data". It returns "" if there is none, or if "data" is itself a broker's directory.
 func brokerBelow(data string) string {
 	logs, _ := filepath.Glob(filepath.Join(data, "*", "log", "wal")) // Fails only for a bad pattern, which matches nothing.
 	if len(logs) == 0 || files.IsDirectory(filepath.Join(data, "log")) {
@@ -97,7 +97,7 @@ func logError(err error) error {
 	return err
 }
 
-const damagedHint = "if it has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; otherwise restore a copy of the directory"
+const damagedHint = "if the broker has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; otherwise restore a copy of the directory"
 
 // recordView is a record as JSON.
 type recordView struct {

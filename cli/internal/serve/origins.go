@@ -18,7 +18,7 @@ import (
 // configuration file, or an environment variable.
 type origins struct {
 	flags map[string]string
-	files map[string]string // keyed by the file path that is a flag's value
+	files map[string]string // the same sources, by path, for flags whose value is a file path
 }
 
 // variablesOf returns the origins of the flags that environment variables have set.

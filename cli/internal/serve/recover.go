@@ -84,7 +84,7 @@ func recoverCluster(c *cli.Context) error {
 		return exit.Errorf(exit.Refused, "the cluster's name is "+s.Cluster, "%q is not the cluster's name; nothing was changed", strings.TrimSpace(answer))
 	}
 	if err := s.Begin(c.String("backbone")); err != nil {
-		return exit.Errorf(exit.Failure, "repair the cause and do it again before the broker starts", "%w", err)
+		return exit.Errorf(exit.Failure, "repair the cause and run this command again before you start the broker", "%w", err)
 	}
 	ui.Say(c, "%s is a cluster of its own now: start it as before, and let others join it with mirrormq serve --join", s.Broker)
 	return nil

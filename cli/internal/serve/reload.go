@@ -42,7 +42,7 @@ var reloadable = []string{"log-level", "cluster-secret", "cluster-secret-file"}
 
 // reload reads the configuration again, as a restart would. It applies the certificates, the
 // cluster's secret and the log level to the running broker, and logs any other changed flags. If
-// the configuration is invalid, it only reloads the certificates from their current paths.
+// the configuration is invalid, reload only reads the certificates again from their current paths.
 func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
 	logger := running.Logger
 	again, config, err := readAgain(c)

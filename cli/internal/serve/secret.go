@@ -38,7 +38,7 @@ func clusterSecret(c *cli.Context) (string, error) {
 	return secret, err
 }
 
-// passwordFile reads a password from the file at path, which a flag has named.
+// passwordFile reads a password from the file at path. flag is the flag that gave the path.
 func passwordFile(flag, path string) (string, error) {
 	file, err := files.OpenNamed(flag, path)
 	if err != nil {
@@ -49,7 +49,8 @@ func passwordFile(flag, path string) (string, error) {
 }
 
 // preferGiven resolves a conflict between the two secret flags. If the command line or the
-// environment sets one flag and the configuration file sets the other, it clears the file's value.
+// environment sets one flag and the configuration file sets the other, preferGiven clears the flag
+// that the file set.
 func (f configFile) preferGiven(c *cli.Context) error {
 	ways := []string{"cluster-secret", "cluster-secret-file"}
 	for i, way := range ways {
@@ -61,9 +62,9 @@ func (f configFile) preferGiven(c *cli.Context) error {
 	return nil
 }
 
-// localSecret creates a secret file for a local cluster if it is missing, because other users of
-// this machine can reach the cluster's ports. It returns the flags that name the file, or nil if
-// the user has supplied a secret.
+// localSecret creates the secret file of a local cluster if the file is missing. The cluster needs
+// a secret because other users of this machine can reach its ports. localSecret returns the flags
+// that point to the file, or nil if the user has supplied a secret.
 func localSecret(data string, given []string) ([]string, error) {
 	own := func(arg string) bool { return strings.HasPrefix(strings.TrimLeft(arg, "-"), "cluster-secret") }
 	if slices.ContainsFunc(given, own) || os.Getenv("MIRRORMQ_CLUSTER_SECRET") != "" || os.Getenv("MIRRORMQ_CLUSTER_SECRET_FILE") != "" {
@@ -78,8 +79,9 @@ func localSecret(data string, given []string) ([]string, error) {
 		return nil, err
 	}
 	secret := make([]byte, 32)
-	rand.Read(secret)                                                      // never fails (crypto/rand)
-	return flags, files.WriteAtomically(path, func(file io.Writer) error { // A partial secret would be used as if it were complete.
+	rand.Read(secret) // never fails (crypto/rand)
+	// Write atomically, because a partial secret would be used as if it were complete.
+	return flags, files.WriteAtomically(path, func(file io.Writer) error {
 		_, err := fmt.Fprintf(file, "%x\n", secret)
 		return err
 	})

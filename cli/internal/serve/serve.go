@@ -53,7 +53,7 @@ Examples:
 	}
 }
 
-// serve runs a broker until a signal, or until it fails.
+// serve runs a broker until a signal arrives or the broker fails.
 func serve(c *cli.Context) error {
 	config, file, err := serveConfig(c)
 	if err != nil {
@@ -71,7 +71,7 @@ func serve(c *cli.Context) error {
 	}
 	defer stopProfiler()
 	if other := brokerBelow(config.Data); other != "" {
-		config.Logger.Warn("the data directory belongs to a cluster on this machine, whose messages this broker doesn't have: mirrormq cluster starts it", "data", config.Data, "has", other)
+		config.Logger.Warn("the data directory belongs to a cluster on this machine, whose messages this broker doesn't have; to start that cluster, run mirrormq cluster", "data", config.Data, "has", other)
 	}
 	following, stopFollowing := context.WithCancel(c.Context)
 	defer stopFollowing()
@@ -89,7 +89,7 @@ func serve(c *cli.Context) error {
 	}
 }
 
-// serveOnce runs a broker until a signal, or until it fails.
+// serveOnce runs a broker until a signal arrives or the broker fails.
 func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, systemd *supervisor) error {
 	config.OnCutOff = func(b *broker.Broker) { systemd.ready(c.Context, b) }
 	b, err := broker.Start(c.Context, config)
@@ -149,13 +149,13 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 func startError(err error) error {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
-		return exit.Errorf(exit.Usage, "its messages are at the other brokers; to join again: empty the data directory, and mirrormq serve --join", "%w", err)
+		return exit.Errorf(exit.Usage, "its messages are at the other brokers; to join again: empty the data directory, and run mirrormq serve --join", "%w", err)
 	case errors.Is(err, broker.ErrLost):
 		return exit.Errorf(exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
 	case errors.Is(err, broker.ErrDefinitions):
 		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%w", err)
 	case errors.Is(err, log.ErrLocked):
-		return exit.Errorf(exit.Failure, "another broker uses this --data directory; stop it, or give this one another", "%w", err)
+		return exit.Errorf(exit.Failure, "another broker uses this --data directory; stop that broker, or choose another directory", "%w", err)
 	case errors.Is(err, log.ErrDamaged):
 		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "%w", err)
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -163,7 +163,7 @@ func startError(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
 	}
-	// exit.Classify would report a listener's error as a lost connection.
+	// Set the exit code here: exit.Classify would report a listener's error as a lost connection.
 	return exit.Errorf(exit.Failure, diskHint(err), "%w", err)
 }
 

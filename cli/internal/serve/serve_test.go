@@ -16,13 +16,13 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestServeKeepsMessagesOverACleanStop(t *testing.T) {
+func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	s := clitest.ServeAt(t, data)
 	clitest.Run(t, "a\nb\n", "publish", "--declare", "q", "--url", s.AMQP).Want(t, exit.OK, "2 messages published, 2 confirmed")
 	r := clitest.Run(t, "", "queues", "--api", s.HTTP).Want(t, exit.OK)
 	if !regexp.MustCompile(`/ +q +classic +running +2 +0 `).MatchString(r.Stdout) {
-		t.Errorf("queues printed %s, want q with 2 ready messages", r.Stdout)
+		t.Errorf("the command queues printed %s, want q with 2 ready messages", r.Stdout)
 	}
 	r = clitest.Run(t, "", "status", "--api", s.HTTP).Want(t, exit.OK)
 	if !strings.Contains(r.Stdout, "2 ready, 0 unacknowledged") || !strings.Contains(r.Stdout, "leader") {

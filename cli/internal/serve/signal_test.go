@@ -119,8 +119,8 @@ func TestABrokerOutlivesTheReaderOfItsLog(t *testing.T) {
 	}
 }
 
-// After exit code 2, a supervisor would not start the broker again. SIGABRT is the watchdog's
-// signal, and SIGSEGV simulates a fatal error.
+// A crash must not exit with code 2, because a supervisor would then not start the broker again.
+// SIGABRT is the watchdog's signal, and SIGSEGV simulates a fatal error.
 func TestACrashDoesNotLookLikeWrongUsage(t *testing.T) {
 	t.Setenv("GOTRACEBACK", "")
 	for _, s := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {

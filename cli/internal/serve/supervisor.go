@@ -11,15 +11,16 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// supervisor reports the broker's state to systemd, or to any service manager that speaks its
+// supervisor reports the broker's state to systemd, or to any service manager that speaks systemd's
 // protocol. It sends to NOTIFY_SOCKET, and does nothing if that variable is unset.
 //
-// The watchdog starts with the first call to ready. It must be fed from then until the broker
-// stops, even while the broker is waiting. The methods must not be called concurrently.
+// systemd's watchdog starts with the first call of the method "ready". The watchdog must be fed
+// from then until the broker stops, even while the broker is waiting. The methods must not be
+// called concurrently.
 type supervisor struct {
 	logger *slog.Logger
-	asked  atomic.Pointer[supervised] // the broker that follow polls
-	end    func()                     // stops follow and waits for it; nil until follow starts
+	asked  atomic.Pointer[supervised] // the broker polled by the method "follow"
+	end    func()                     // stops "follow" and waits for it; nil until "follow" starts
 }
 
 // supervised is the part of a broker that the supervisor uses.
@@ -43,8 +44,8 @@ func (s *supervisor) tell(state string) {
 }
 
 // ready notifies the supervisor that the broker has started. It is also called while the broker
-// waits for other brokers; otherwise starting them one at a time would hang. The first call starts
-// periodic status reports, which continue until ctx ends or the broker stops.
+// waits for other brokers. Without that call, starting the brokers one at a time would hang. The
+// first call starts periodic status reports, which continue until ctx ends or the broker stops.
 func (s *supervisor) ready(ctx context.Context, b supervised) {
 	s.watched(b)
 	s.tell(daemon.SdNotifyReady + "\nSTATUS=" + b.Condition())
@@ -66,7 +67,7 @@ func (s *supervisor) ready(ctx context.Context, b supervised) {
 // watched makes b the subject of the periodic status reports.
 func (s *supervisor) watched(b supervised) { s.asked.Store(&b) }
 
-// reloading announces a reload. Call ready when the reload is done.
+// reloading announces a reload. Call s.ready when the reload is done.
 func (s *supervisor) reloading() {
 	s.tell(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() + "STATUS=reloading the configuration")
 }

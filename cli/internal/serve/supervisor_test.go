@@ -107,7 +107,7 @@ func TestCtrlCWhileWaitingForAMajorityExitsWith130(t *testing.T) {
 	}
 }
 
-// halting is a fake broker that makes progress until halted is set.
+// halting is a fake broker that makes progress until its field "halted" is set.
 type halting struct{ halted atomic.Bool }
 
 func (*halting) Condition() string { return "clients have to wait" }

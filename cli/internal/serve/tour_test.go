@@ -21,8 +21,8 @@ func TestTheTour(t *testing.T) {
 	})
 }
 
-// tour runs the README's commands that follow `make run`, with fewer messages. A non-empty kill
-// replaces the word "kill" at the start of a line.
+// tour runs the README's commands that follow `make run`, with fewer messages. If the argument
+// "kill" is not empty, it replaces the command kill at the start of a line.
 func tour(t *testing.T, kill string) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -72,8 +72,8 @@ func translate(c *cli.Context, path string) error {
 	return err
 }
 
-// tellLosses prints the important settings that were left out. It fails if that weakens security,
-// unless --allow-weaker is set.
+// tellLosses prints the important settings that were left out. It returns an error if leaving them
+// out weakens security, unless --allow-weaker is set.
 func tellLosses(c *cli.Context, left []rabbitconf.Left) error {
 	var risky int64
 	for _, l := range left {
@@ -105,7 +105,7 @@ func translated(t rabbitconf.Translation) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if strings.Contains(f.Value, "\n") { // The comment would become part of a YAML block scalar.
+		if strings.Contains(f.Value, "\n") { // Quote it, or the trailing comment would become part of a YAML block scalar.
 			value = fmt.Appendf(nil, "%q", f.Value)
 		}
 		from := f.Note

@@ -13,7 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// WarnOfBlanks prints the warning of BlanksAround for newly created objects.
+// WarnOfBlanks warns if the names of newly created objects begin or end with blanks. BlanksAround
+// provides the text.
 func WarnOfBlanks(c *cli.Context, names ...string) {
 	if text := BlanksAround(names...); text != "" {
 		Say(c, "%s", text)

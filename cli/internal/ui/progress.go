@@ -81,7 +81,8 @@ func (p *Progress) Stop() {
 	p.done.Wait()
 }
 
-// Beside wraps a writer to the same terminal, so that it erases the progress line before each write.
+// Beside wraps w, another writer to the same terminal. The wrapper erases the progress line before
+// each write.
 func (p *Progress) Beside(w io.Writer) io.Writer { return &besideWriter{p, w} }
 
 type besideWriter struct {
@@ -110,8 +111,9 @@ func MessagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration,
 	}
 }
 
-// ProgressLine formats n of total messages as a bar with as many figures as fit. total is 0 if
-// unknown. The rate is dropped first, because the summary shows it too.
+// ProgressLine formats the progress (n messages out of total) as a bar, with as many figures as fit
+// into width. total is 0 if unknown. The rate is the first figure to be left out, because the
+// command's final summary also shows the rate.
 func ProgressLine(n, total int64, took time.Duration, width int) string {
 	speed := "  " + PerSecond(n, took)
 	if total == 0 {

@@ -58,8 +58,8 @@ func VisibleCell(text string) string {
 	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(Visible(text))
 }
 
-// Escaping returns a writer that applies Visible if w is a terminal, and w itself otherwise. Each write must hold
-// whole characters.
+// Escaping returns a writer that applies Visible, if w is a terminal. Otherwise it returns w
+// itself. Each write must hold whole characters.
 func Escaping(w io.Writer) io.Writer {
 	if ForTerminal(w) {
 		return escaper{w}
@@ -134,5 +134,6 @@ func Cut(text string, width int) string {
 	return runewidth.Truncate(text, width, "…")
 }
 
-// Frame buffers output that may reach a terminal later. It gets escaped text without styles.
+// Frame buffers output that may reach a terminal later. Text printed to a Frame is escaped, and has
+// no styles.
 type Frame struct{ bytes.Buffer }

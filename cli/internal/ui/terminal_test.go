@@ -12,10 +12,10 @@ func TestControlCharactersAreEscapedForTerminals(t *testing.T) {
 		"a replacement \ufffd is": "a replacement \ufffd is",
 	} {
 		if got := Visible(text); got != want {
-			t.Errorf("%q: got %q, want %q", text, got, want)
+			t.Errorf("Visible(%q) = %q, want %q", text, got, want)
 		}
 	}
 	if got, want := VisibleCell("two\nlines\tand a tab"), `two\nlines\tand a tab`; got != want {
-		t.Errorf("got %s, want %s", got, want)
+		t.Errorf("VisibleCell returned %s, want %s", got, want)
 	}
 }

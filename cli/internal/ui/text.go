@@ -24,8 +24,7 @@ func BlanksAround(names ...string) string {
 	return ""
 }
 
-// ProgramName returns the name that this program was invoked by if it begins with "./", and
-// "mirrormq" otherwise.
+// ProgramName returns os.Args[0] if that begins with "./", and "mirrormq" otherwise.
 func ProgramName() string {
 	if strings.HasPrefix(os.Args[0], "./") {
 		return os.Args[0]
@@ -33,8 +32,9 @@ func ProgramName() string {
 	return "mirrormq"
 }
 
-// AsTyped replaces "mirrormq" with ProgramName in the commands that text suggests, because a user
-// who has just built the program types ./mirrormq. Paths that end in "mirrormq" are left alone.
+// AsTyped replaces "mirrormq" with ProgramName in the commands that are suggested in text. The
+// reason is that a user who has just built the program types ./mirrormq. Paths that end in
+// "mirrormq" are left alone.
 func AsTyped(text string) string {
 	if ProgramName() == "mirrormq" {
 		return text
@@ -46,7 +46,7 @@ func AsTyped(text string) string {
 
 var ownName = regexp.MustCompile(`(^|[\s` + "`" + `'"(])mirrormq `)
 
-// Thousands prints n as 1,234,567.
+// Thousands formats n as in 1,234,567.
 func Thousands[N int | int64 | uint64](n N) string {
 	s := strconv.FormatInt(int64(n), 10)
 	start := 0
@@ -71,7 +71,7 @@ func PerSecond(n int64, d time.Duration) string {
 	return Thousands(int64(rate)) + "/s"
 }
 
-// Plural prints a count with its noun.
+// Plural formats a count with its noun.
 func Plural[N int | int64 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun

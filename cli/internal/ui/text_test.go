@@ -27,7 +27,7 @@ func TestAsTypedUsesTheInvokedProgramName(t *testing.T) {
 		"/var/lib/mirrormq is a directory":              "/var/lib/mirrormq is a directory",
 	} {
 		if got := AsTyped(text); got != want {
-			t.Errorf("%q: got %q, want %q", text, got, want)
+			t.Errorf("AsTyped(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestProgressLine(t *testing.T) {
 		{1000, 0, 80, "1,000 messages  500/s"},
 	} {
 		if got := ProgressLine(c.n, c.total, 2*time.Second, c.width); got != c.want {
-			t.Errorf("%d/%d in %d columns: got %q, want %q", c.n, c.total, c.width, got, c.want)
+			t.Errorf("the line for %d of %d messages in %d columns is %q, want %q", c.n, c.total, c.width, got, c.want)
 		}
 	}
 }
@@ -57,17 +57,17 @@ func TestProgressLine(t *testing.T) {
 func TestNames(t *testing.T) {
 	for name, want := range map[string]string{"a.b": "a.b", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "#": "'#'", "$x": "'$x'", "'\x1b[1m\"": `$'\'\x1b[1m\"'`, "b1=h:1,b2=h:2": "b1=h:1,b2=h:2"} {
 		if got := ShellWord(name); got != want {
-			t.Errorf("shellWord(%q) = %s, want %s", name, got, want)
+			t.Errorf("ShellWord(%q) = %s, want %s", name, got, want)
 		}
 	}
 	for name, want := range map[string]string{"a b": "a b", "": `""`, "a\x1b[1m": `"a\x1b[1m"`} {
 		if got := PrintableName(name); got != want {
-			t.Errorf("printableName(%q) = %s, want %s", name, got, want)
+			t.Errorf("PrintableName(%q) = %s, want %s", name, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", -1234567: "-1,234,567"} {
 		if got := Thousands(n); got != want {
-			t.Errorf("thousands(%d) = %s, want %s", n, got, want)
+			t.Errorf("Thousands(%d) = %s, want %s", n, got, want)
 		}
 	}
 }
