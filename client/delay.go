@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// maxDelay keeps a waiting room's Expires below RabbitMQ's limit of 2^32 ms.
+	// maxDelay keeps the Expires of a waitingRoom's queue below RabbitMQ's limit of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
-	// The broker deletes a waiting room, with its messages, if no client declares it within its delay
-	// plus roomSpare. A producer redeclares the room after roomFresh. So a message has at least
-	// roomSpare minus roomFresh to reach the room.
+	// The broker deletes a waiting room, with its messages, if no client declares the room within the
+	// room's delay plus roomSpare. A producer declares the room again if the last declaration is older
+	// than roomFresh. So a message has at least roomSpare minus roomFresh to reach the room.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
 	// roomPrefix begins the names of waiting rooms.
@@ -37,7 +37,7 @@ type waitingRoom struct {
 	delay    time.Duration // whole milliseconds, rounded up
 }
 
-// roomOf returns the waiting room for a delay, which is rounded up by less than 1/64.
+// roomOf returns the waiting room for a delay. The delay is rounded up by less than 1/64 of its value.
 func roomOf(exchange string, delay time.Duration) waitingRoom {
 	ms := uint64((delay + time.Millisecond - 1) / time.Millisecond)
 	if drop := bits.Len64(ms) - delayBits; drop > 0 {
@@ -56,8 +56,8 @@ func (r waitingRoom) name() string {
 	return name
 }
 
-// declare creates the room. It fails if the target exchange is missing, since messages would wait
-// only to be dropped.
+// declare creates the room. It fails if the target exchange is missing, because the messages would
+// be dropped after their delay.
 func (r waitingRoom) declare(ch *amqp.Channel) error {
 	if r.exchange != "" {
 		if err := ch.ExchangeDeclarePassive(r.exchange, "", true, false, false, false, nil); err != nil {
@@ -65,7 +65,8 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 		}
 	}
 	for _, item := range []Declaration{
-		// Declare the queue first, so that it can't expire meanwhile and auto-delete the exchange.
+		// Declare the queue first. This renews its expiry, so that it can't expire during the next steps
+		// and cause the exchange to be auto-deleted.
 		Queue{Name: r.name(), TTL: r.delay, Expires: r.delay + roomSpare, DeadLetter: &DeadLetter{Exchange: r.exchange}},
 		Exchange{Name: r.name(), Kind: amqp.ExchangeFanout, AutoDelete: true},
 		Binding{Exchange: r.name(), Queue: r.name()},
@@ -100,7 +101,8 @@ func (p *Producer) delay(ctx context.Context, m *Message) error {
 }
 
 // withoutDeaths returns the headers without the dead-letter history that a consumed message may
-// carry. A broker drops dead letters that appear to be in a cycle.
+// carry. With that history, a broker could take the delayed message for part of a dead-letter cycle
+// and drop it.
 func withoutDeaths(headers Headers) Headers {
 	if _, dead := headers["x-death"]; !dead {
 		return headers
@@ -112,7 +114,7 @@ func withoutDeaths(headers Headers) Headers {
 	return headers
 }
 
-// openRoom declares the room if needed, within ctx and the producer's Timeout.
+// openRoom declares the room if needed. It gives up when ctx ends or the producer's Timeout expires.
 func (p *Producer) openRoom(ctx context.Context, room waitingRoom) error {
 	if p.client.isOpen(room) {
 		return nil
@@ -152,7 +154,7 @@ func (c *Client) isOpen(room waitingRoom) bool {
 	return is && over != nil && was.(opened).over == over && time.Since(was.(opened).at) < roomFresh
 }
 
-// openRoom declares a room unless it is open. It declares only one room at a time.
+// openRoom declares a room unless isOpen reports true for it. It declares only one room at a time.
 func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 	select {
 	case c.opening <- struct{}{}:

@@ -76,7 +76,7 @@ func TestADeletedWaitingRoomIsRedeclared(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
-	// Route to no queue: another test may be using the broker when the last delay expires.
+	// Route to no queue, because the last delay may expire while another test is using the broker.
 	later := client.Message{RoutingKey: "nowhere", Delay: 20 * time.Millisecond}
 	if err := p.Publish(deadline(t), later); err != nil {
 		t.Fatal(err)

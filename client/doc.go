@@ -13,17 +13,17 @@
 //
 // # Reconnects
 //
-// A [Client] holds one connection for consumers and declarations, and opens a second one for
-// publishing with its first producer. They are separate because a broker pushes back on publishers
-// by not reading their socket, which must not delay acknowledgements. When a connection breaks, the
-// client connects to another broker from its list or one that the cluster has advertised, and
-// repeats its declarations. Producers and consumers notice only a pause. [Client.Watch] and the
-// logger report these events.
+// A [Client] holds one connection for consumers and declarations. When its first producer is
+// created, it opens a second connection for publishing. The connections are separate because a broker
+// slows publishers down by not reading their socket, and that must not delay acknowledgements. When a
+// connection breaks, the client connects to another broker, either from its own list or from the list
+// that the cluster has advertised. It then repeats its declarations. Producers and consumers notice
+// only a pause. [Client.Watch] and the logger report these events.
 //
 // After a reconnect, a [Producer] republishes its unconfirmed messages in order. Each message
-// carries the producer's name and a sequence (the headers x-producer and x-producer-sequence).
+// carries the producer's name and a sequence number (the headers x-producer and x-producer-sequence).
 // MirrorMQ drops a message that it already has, so a retry creates no duplicate. RabbitMQ ignores
-// these headers, so there a retry may deliver a message twice.
+// these headers, so on RabbitMQ a retry may deliver a message twice.
 //
 // A delivery is acknowledged when its [Handler] returns nil. After an error, the consumer's [Retry]
 // and [OnFailure] decide what happens. If the connection breaks while a handler runs, the message

@@ -87,9 +87,10 @@ func (e *endpoints) round(lost string) []endpoint {
 	return list
 }
 
-// learn records the client URLs that the broker from advertises for its cluster. It keeps only URLs
-// with that broker's scheme, so that a TLS client stays on TLS. Everything but the address is
-// copied from that broker's URL. Each non-empty list replaces the previous one.
+// learn records the client URLs that the broker "from" advertises for its cluster. It keeps only URLs
+// with that broker's scheme, so that a TLS client stays on TLS. It takes only the address from each
+// advertised URL, and copies the rest from the URL of "from". Each non-empty list replaces the
+// previous one.
 func (e *endpoints) learn(from endpoint, nodes []string) {
 	way, err := url.Parse(from.url)
 	if err != nil || len(nodes) == 0 {

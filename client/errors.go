@@ -13,19 +13,19 @@ var (
 	// ErrNacked is returned when the broker has nacked a message three times, each within a second.
 	// The queue is then full (x-overflow reject-publish), and on MirrorMQ the message is not in it.
 	//
-	// Any other nack may mean that the broker could not reach its copies in time, so the message may
-	// be in its queue. The producer keeps retrying it with the same sequence. If it has to give up,
-	// the error wraps both ErrUnconfirmed and ErrNacked.
+	// A nack outside that pattern may mean that the broker could not reach the queue's copies in time,
+	// so the message may be in its queue. The producer keeps retrying the message with the same
+	// sequence number. If the producer has to give up, the error wraps both ErrUnconfirmed and ErrNacked.
 	//
-	// A NotIdempotent producer never retries after a nack. After its ErrNacked, the message may or
-	// may not be in the queue.
+	// A NotIdempotent producer never retries after a nack. If such a producer returns ErrNacked, the
+	// message may or may not be in the queue.
 	ErrNacked = errors.New("client: nacked by the broker")
 	// ErrInvalid is wrapped by errors for input that can't be sent: a name or a property is too long,
 	// or a header has a type that AMQP does not support.
 	ErrInvalid = errors.New("client: this can't be sent")
-	// ErrTimeout is returned for a message that was not confirmed within [ProducerConfig].Timeout,
-	// which includes the wait for room in the window. It is wrapped together with ErrNotSent or
-	// ErrUnconfirmed.
+	// ErrTimeout is returned for a message that was not confirmed within [ProducerConfig].Timeout.
+	// That time includes the wait for room in the window. The returned error wraps ErrTimeout together
+	// with ErrNotSent or ErrUnconfirmed.
 	ErrTimeout = errors.New("client: not confirmed in time")
 	// ErrNotSent means that the context ended or the timeout expired before the message was sent. The
 	// message is in no queue.
@@ -105,7 +105,7 @@ func Reject(err error) error {
 }
 
 // isRefusal reports whether a broker closed a channel or a connection because of a request, and not
-// because the broker is stopping (320, 541).
+// because the broker is stopping (reply codes 320 and 541).
 func isRefusal(err error) bool {
 	var reply *BrokerError
 	return errors.As(err, &reply) && reply.Server && reply.Code != amqp.ConnectionForced && reply.Code != amqp.InternalError
@@ -120,8 +120,8 @@ func replyCode(err error) int {
 	return 0
 }
 
-// ConnectError reports a failed attempt to connect to one broker. Dial's error holds one for each
-// broker that was tried.
+// ConnectError reports a failed attempt to connect to one broker. Dial's error holds a ConnectError
+// for each broker that was tried.
 type ConnectError struct {
 	Broker, User, Vhost string
 	Err                 error

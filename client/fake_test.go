@@ -108,7 +108,7 @@ func (f *fakeBroker) accept() {
 		f.mu.Unlock()
 		f.wait.Go(func() {
 			c := &fakeConn{broker: f, socket: socket, channels: map[uint16]*fakeChannel{}}
-			_ = f.serve(c) // The client has gone, or the test has cut it off.
+			_ = f.serve(c) // An error means that the client has left, or that the test has dropped the connection.
 			socket.Close()
 			f.mu.Lock()
 			delete(f.mu.conns, socket)
@@ -122,7 +122,7 @@ func (c *fakeConn) tell(channel uint16, m amqp.Method) { c.write(amqp.AppendMeth
 func (c *fakeConn) write(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, _ = c.socket.Write(frame) // The reader sees the same failure.
+	_, _ = c.socket.Write(frame) // The error can be ignored: the next read fails too.
 }
 
 func (c *fakeConn) start() {
@@ -247,7 +247,7 @@ func (ch *fakeChannel) content(body []byte) {
 func (ch *fakeChannel) ack(tag uint64)  { ch.conn.write(amqp.AppendAck(nil, ch.id, tag, false)) }
 func (ch *fakeChannel) nack(tag uint64) { ch.conn.write(amqp.AppendNack(nil, ch.id, tag, false)) }
 
-// giveBack returns a message as unroutable.
+// giveBack sends basic.return for a message, which reports it as unroutable.
 func (ch *fakeChannel) giveBack(p published) {
 	frames := amqp.AppendReturn(nil, ch.id, 312, "NO_ROUTE", []byte(p.exchange), []byte(p.key))
 	ch.conn.write(amqp.AppendContent(frames, ch.id, 131072, p.properties, []byte(p.body)))

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// A full queue's refusal is distinguishable from a broker failure: the error says that the message
-// is not in the queue.
+// A caller can distinguish a refusal by a full queue from a broker failure: after a refusal, the
+// error says that the message is not in the queue.
 func TestAFullQueueRefusesAMessage(t *testing.T) {
 	parallel(t)
 	c := setup(t)

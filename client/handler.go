@@ -13,16 +13,17 @@ import (
 const abandonAfter = time.Second
 
 // Handler handles a delivery. Returning nil acknowledges the delivery. After an error or a panic,
-// the consumer retries and finally settles it as configured. An error wrapped by Reject rejects it
-// at once. The consumer leaves a delivery alone if the handler has settled it.
+// the consumer calls the handler again, and finally settles the delivery as configured. If the error
+// is wrapped by Reject, the consumer rejects the delivery at once. The consumer leaves a delivery
+// alone if the handler has settled it.
 //
-// ctx outlives the consumer by ConsumerConfig.Drain, so that the handler can finish. If the
+// ctx ends ConsumerConfig.Drain after the consumer has stopped, so that the handler can finish. If the
 // delivery's connection breaks, the handler keeps running and the message is delivered again.
 type Handler func(ctx context.Context, d *Delivery) error
 
 // Consume calls handler for each of a queue's deliveries, across reconnects, until ctx ends. It
 // then stops taking deliveries, waits for running handlers (ConsumerConfig.Drain), settles their
-// deliveries, and requeues the rest. It returns:
+// deliveries, and requeues all other deliveries. It returns:
 //   - nil if ctx ended;
 //   - ErrClosed if the client was closed;
 //   - ErrAbandoned if a handler is still running;
@@ -81,21 +82,21 @@ func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) err
 	return nil
 }
 
-// handle runs the handler for a delivery and settles it. ctx is the consumer's context; handling is
-// the context passed to handlers.
+// handle runs the handler for a delivery and settles the delivery. ctx is the consumer's context. The
+// argument "handling" is the context that is passed to handlers.
 func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Handler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {
 		if d.stale() && !k.config.NoAck {
 			k.client.counts.stale.Add(1)
-			return // The broker will redeliver it, so don't handle it twice.
+			return // The broker will redeliver the message, so don't handle it twice.
 		}
 		err := k.call(handling, d, handler)
 		if d.settled {
 			return
 		}
 		if err == nil {
-			_ = d.Ack() // A stale delivery is redelivered.
+			_ = d.Ack() // If this fails, the delivery is stale and the broker redelivers the message.
 			return
 		}
 		var final *rejection
@@ -117,7 +118,7 @@ func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Ha
 // fail settles a delivery whose handler has failed.
 func (k *consumer) fail(d *Delivery, rejected bool) {
 	if rejected || k.config.OnFailure == ThenDeadLetter {
-		_ = d.Reject() // A stale delivery is redelivered.
+		_ = d.Reject() // If this fails, the delivery is stale and the broker redelivers the message.
 	} else {
 		_ = d.Requeue()
 	}

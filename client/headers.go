@@ -7,7 +7,7 @@ import "fmt"
 const frameOverhead = 1024
 
 // checkTable refuses headers and arguments that amqp091-go can't encode, or would encode as a
-// different value. name identifies the table in errors.
+// different value. The argument "name" identifies the table in errors.
 func checkTable(name string, table Headers) error {
 	if len(table) == 0 {
 		return nil
@@ -18,8 +18,8 @@ func checkTable(name string, table Headers) error {
 	return validateValue(table)
 }
 
-// validateValue refuses header names that are too long, and integers that would be truncated, at
-// any depth.
+// validateValue refuses header names that are too long, and integers that would be truncated. It
+// also checks nested tables and arrays.
 func validateValue(value any) error {
 	switch value := value.(type) {
 	case Headers:
@@ -63,7 +63,7 @@ func (m *Message) fits(frame int) error {
 
 // valueSize returns an upper bound for the encoded size of a header value.
 func valueSize(value any) int {
-	const fixed = 9 // a type and 8 bytes
+	const fixed = 9 // 1 byte for the type, and up to 8 bytes for a value or a length
 	switch value := value.(type) {
 	case string:
 		return fixed + len(value)

@@ -104,7 +104,7 @@ func TestRepeatedDisconnectsCauseBackoff(t *testing.T) {
 		t.Errorf("Publish = %v, want ErrTimeout", err)
 	}
 	if s := c.Stats(); s.Reconnects != 2 {
-		t.Errorf("stats %+v, want 2 reconnects", s)
+		t.Errorf("the stats are %+v, want 2 reconnects", s)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestDisconnectDuringChannelOpenSkipsBackoff(t *testing.T) {
 	}
 }
 
-// A broker that dies during a login has not refused the password, so the client tries another.
+// A broker that dies during a login has not refused the password, so the client tries another broker.
 func TestClientSkipsBrokerThatDiesDuringLogin(t *testing.T) {
 	parallel(t)
 	for _, method := range []amqp.MethodID{amqp.IDConnectionStartOk, amqp.IDConnectionOpen} {
@@ -134,7 +134,8 @@ func TestClientSkipsBrokerThatDiesDuringLogin(t *testing.T) {
 	}
 }
 
-// The broker accepts the arguments of all Queue fields for both queue types, also in a redeclare.
+// The broker accepts the arguments of all Queue fields for both queue types, and accepts them again
+// when the queue is redeclared.
 func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	parallel(t)
 	var log strings.Builder

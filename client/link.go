@@ -13,8 +13,8 @@ import (
 
 // link maintains one of a client's connections, and reconnects to another broker when it breaks.
 //
-// One goroutine, run, opens and watches connections. Callers get the current connection from
-// session, and watch its done channel to learn when it is gone.
+// One goroutine, link.run, opens and watches connections. Callers get the current connection from
+// link.session, and watch the connection's channel "done" to learn when the connection is gone.
 type link struct {
 	role      Role
 	config    *Config
@@ -31,13 +31,13 @@ type link struct {
 	mu struct {
 		sync.Mutex
 		current *session
-		changed chan struct{} // closed when current or closed changes
+		changed chan struct{} // closed when the field "current" or "closed" changes
 		closed  bool
 	}
 }
 
 // open makes the first connection, trying each broker once. The link then reconnects as needed
-// until close.
+// until it is closed.
 func (l *link) open(ctx context.Context) error {
 	l.mu.changed = make(chan struct{})
 	first, err := l.round(ctx, "")
@@ -129,7 +129,7 @@ func (l *link) run(ctx context.Context, s *session) {
 	}
 }
 
-// end marks the link as closed and wakes the callers that wait in session.
+// end marks the link as closed and wakes the callers that wait in link.session.
 func (l *link) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,8 +160,8 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 }
 
 // round tries each broker once. It stops if a login or vhost is refused, since all brokers would
-// refuse it. A broker may refuse a login by just closing the socket. But a dying broker closes the
-// socket too, so round stops only at the second such close.
+// refuse it. A broker may refuse a login by just closing the socket. But a dying broker also closes
+// the socket, so round treats such a close as a refusal only when a second broker does the same.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0

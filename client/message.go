@@ -26,8 +26,8 @@ type Message struct {
 	CorrelationID, ReplyTo       string
 	Type, AppID                  string
 	Timestamp                    time.Time // kept to the second
-	// MessageID defaults to the producer's name and the sequence, so that consumers can recognize a
-	// republished message.
+	// MessageID defaults to the producer's name plus the message's sequence number, so that consumers
+	// can recognize a republished message.
 	MessageID string
 	// UserID, unless "", must be the user that is logged in.
 	UserID string
@@ -38,7 +38,7 @@ type Message struct {
 	// queue's TTL applies.
 	TTL time.Duration
 	// Delay is how long the message waits before it is routed, at most 47 days. It is rounded up by
-	// less than 1/64 and can't be combined with TTL.
+	// less than 1/64 of its value, and can't be combined with TTL.
 	//
 	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, and arrives as a
 	// dead letter from that queue (header x-death). The client declares the queue, and the broker
@@ -74,7 +74,8 @@ func (m *Message) shortStrings() [11]shortString {
 // maxTTL is RabbitMQ's limit: ten years.
 const maxTTL = 315_360_000_000 * time.Millisecond
 
-// validate refuses a message that can't be encoded: amqp091-go would close the connection.
+// validate refuses a message that can't be encoded, because amqp091-go would close the connection if
+// it were given such a message.
 func (m *Message) validate() error {
 	short := m.shortStrings()
 	if err := checkShort(short[:]...); err != nil {
@@ -92,8 +93,8 @@ func (m *Message) validate() error {
 	return checkTable("headers", m.Headers)
 }
 
-// checkShort refuses strings that are too long for AMQP: amqp091-go would close the connection, and
-// the client would retry forever.
+// checkShort refuses strings that are too long for AMQP. For such a string, amqp091-go would close
+// the connection, and the client would retry forever.
 func checkShort(strings ...shortString) error {
 	for _, short := range strings {
 		if len(short.value) > maxShort {

@@ -3,8 +3,8 @@ package client
 import "time"
 
 const (
-	// A nack within promptNack of sending is "prompt". It suggests a full queue, rather than a broker
-	// that timed out waiting for other copies.
+	// A nack that arrives within promptNack after the message was sent is called "prompt". It suggests
+	// a full queue, rather than a broker that timed out waiting for other copies.
 	promptNack = time.Second
 	// maxNacks is the number of prompt nacks after which a message fails. One is not enough: a broker
 	// that is stopping, or whose log has failed, nacks all unconfirmed messages, and a retry may
@@ -12,10 +12,10 @@ const (
 	maxNacks = 3
 )
 
-// nacked handles a nack for a message in flight. The message may still be in its queue, for example
-// if the broker could not reach the other copies in time. So an idempotent producer retries with
-// the same sequence, and the broker stores the message only once. Only repeated prompt nacks are
-// final. REQUIRES: mu held.
+// nacked handles a nack for a message in flight. The message may be in its queue despite the nack,
+// for example if the broker could not reach the other copies in time. So an idempotent producer
+// retries with the same sequence number, and the broker stores the message only once. The message
+// fails only after repeated prompt nacks. REQUIRES: mu held.
 func (p *Producer) nacked(r *pending, now time.Time) {
 	sent := r.since
 	if !r.again.IsZero() {

@@ -13,8 +13,8 @@ type pending struct {
 	since    time.Time // when the publish call began
 	// observed is the observer's callback for the result.
 	observed func(error)
-	// done signals the result to Publish, which then puts the record back in the pool. It is nil for
-	// asynchronous publishes, which use promise.
+	// done signals the result to Publish, which then puts this record back in the pool. The channel is
+	// nil for asynchronous publishes, which use the field "promise" instead.
 	done    chan struct{}
 	promise promise
 
@@ -26,8 +26,8 @@ type pending struct {
 	returned     *UnroutableError // set if the broker returned the message
 	gone         bool             // only the publisher still refers to the record
 	generation   *generation
-	// nacks counts prompt nacks. retryAt is the earliest time for the next retry after a nack. The
-	// field again holds the time of the last such retry.
+	// nacks counts prompt nacks (see promptNack). retryAt is the earliest time for the next retry
+	// after a nack. The field "again" holds the time of the last such retry.
 	nacks          int
 	retryAt, again time.Time
 }
@@ -72,7 +72,8 @@ func (d *deque) pushFront(r *pending) {
 	d.len++
 }
 
-// insert adds a message in order of sequence. O(1) at the back, else O(messages before it).
+// insert adds a message in order of sequence number. It takes O(1) if the message belongs at the
+// back, and otherwise O(number of messages before it).
 func (d *deque) insert(r *pending) {
 	for d.len > 0 && d.at(d.len-1) == nil {
 		d.len--

@@ -10,7 +10,7 @@ const pipeSize = 32 << 10
 
 // pipe buffers writes to the socket of a publishing connection. amqp091-go writes at least once per
 // message, and that system call is the main cost of a small message. A sender that has more to write
-// holds the pipe. The pipe then collects up to pipeSize bytes for a single write.
+// calls hold. While the pipe is held, it collects up to pipeSize bytes for a single write.
 type pipe struct {
 	net.Conn
 
@@ -41,7 +41,7 @@ func (p *pipe) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// hold starts buffering writes, until release.
+// hold makes the pipe buffer writes until release is called.
 func (p *pipe) hold() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +64,7 @@ func (p *pipe) flush() error {
 	_, err := p.Conn.Write(p.mu.kept)
 	p.mu.kept = p.mu.kept[:0]
 	if err != nil {
-		_ = p.Conn.Close() // The write error matters more.
+		_ = p.Conn.Close() // The write error is more useful than an error from Close.
 	}
 	return err
 }

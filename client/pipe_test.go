@@ -60,7 +60,7 @@ func TestHeldPipeBuffersWrites(t *testing.T) {
 	}
 	p.hold()
 	write("6", 4)
-	write(string(make([]byte, pipeSize)), 5) // Fits once "6" is flushed.
+	write(string(make([]byte, pipeSize)), 5) // This write fits in the buffer once "6" is flushed.
 	write("7", 6)
 	write(string(make([]byte, pipeSize+1)), 8)
 	write("8", 8)
@@ -98,7 +98,7 @@ func TestPipeWithConcurrentWriters(t *testing.T) {
 	var last [4]byte
 	for b := bytes.Join(socket.writes, nil); len(b) > 0; b = b[2:] {
 		if next := b[1]; next != last[b[0]] && next != last[b[0]]+1 {
-			t.Fatalf("writer %d: %d follows %d, want no gap or reordering", b[0], next, last[b[0]])
+			t.Fatalf("writer %d: write %d follows write %d, want no gap or reordering", b[0], next, last[b[0]])
 		}
 		last[b[0]] = b[1]
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxWindow is the largest window in messages. MirrorMQ detects duplicates only within a
-	// producer's newest 8192 sequences.
+	// maxWindow is the largest window, in messages. It is limited because MirrorMQ detects duplicates
+	// only among a producer's newest 8192 sequence numbers.
 	maxWindow     = 4000
 	defaultWindow = 1000
 	// maxProducerName leaves room for the random suffix.
@@ -22,8 +22,8 @@ const (
 
 // ProducerConfig says how a producer publishes. A field that is zero gets its default.
 type ProducerConfig struct {
-	// Name is the prefix of the producer's name; a random suffix makes it unique. Brokers track
-	// sequences by that name. Default: "p".
+	// Name is the prefix of the producer's name; a random suffix makes the name unique. Brokers track
+	// sequence numbers by the full name. Default: "p".
 	Name string
 	// NotIdempotent leaves the producer's name and the sequence out of the headers, so a retry may
 	// duplicate a message.
@@ -62,7 +62,7 @@ func (c ProducerConfig) validate() error {
 // Producer publishes messages in order, and republishes the unconfirmed ones after a reconnect. It
 // is safe for concurrent use.
 //
-// Callers hand messages to the send goroutine, which owns the AMQP channel. The settle goroutine
+// Callers hand messages to the goroutine "send", which owns the AMQP channel. The goroutine "settle"
 // processes the confirms. A message is in the waiting list until it is sent, and then in flight. It
 // "ends" when it gets its result: a confirm or an error.
 type Producer struct {
@@ -74,9 +74,9 @@ type Producer struct {
 	records sync.Pool // of *pending, for Publish
 	blocks  sync.Pool // of *block, for PublishAsync
 
-	wake     chan struct{} // wakes send
-	sent     chan struct{} // wakes settle
-	detached chan struct{} // unbuffered: a send completes once settle is done with the closed channel
+	wake     chan struct{} // wakes the goroutine "send"
+	sent     chan struct{} // wakes the goroutine "settle"
+	detached chan struct{} // unbuffered; blocks the sender until "settle" is done with a closed AMQP channel
 
 	running  context.Context // ends with the producer
 	cancel   context.CancelFunc
@@ -87,31 +87,32 @@ type Producer struct {
 	mu struct {
 		sync.Mutex
 		sequence int64
-		// waiting, backingOff and flight are ordered by sequence. A message that leaves flight out of
-		// order leaves a nil slot.
+		// The lists "waiting", "backingOff" and "flight" are ordered by sequence number. Removing a
+		// message from "flight" out of order leaves a nil slot.
 		waiting    deque
 		backingOff deque // nacked, and waiting for a retry
 		flight     deque // sent
 		live       int   // messages that have not ended
-		// generation counts the messages accepted since the last Flush. flushed holds earlier
-		// generations with messages that have not ended.
+		// generation counts the messages accepted since the last Flush. The field "flushed" holds the
+		// earlier generations that still have messages without a result.
 		generation *generation
 		flushed    []*generation
 		channel    *channel // the current channel, or nil
-		// probing is how many messages must be sent one at a time, to find the one that made the broker
-		// close the channel.
+		// probing is how many messages must be sent one at a time, to find the message that made the
+		// broker close the channel.
 		probing int
 		closed  bool
-		// earlyReturns holds returns that arrived before their message was added to flight.
+		// earlyReturns holds each basic.return that arrived before its message was added to "flight".
 		earlyReturns []amqp.Return
-		// callbacks holds observer callbacks to run after unlocking. settled is scratch space for sweep.
+		// callbacks holds observer callbacks to run after unlocking. The field "settled" is scratch space
+		// for Producer.sweep.
 		callbacks []func()
 		settled   []int
 	}
 }
 
 // NewProducer creates a producer. The first call on a client opens the publishing connection; ctx
-// bounds the wait for that.
+// bounds the wait for that connection.
 func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Producer, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -144,15 +145,16 @@ func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Produ
 // Name returns the producer's name, as sent in the header x-producer.
 func (p *Producer) Name() string { return p.name }
 
-// Publish publishes a message and returns nil once the broker has confirmed it, which means that it
-// has reached the ack quorum of its queues. Otherwise Publish returns:
+// Publish publishes a message and returns nil once the broker has confirmed it. A confirm means that
+// the message has reached the ack quorum of its queues. On failure, Publish returns:
 //   - an *UnroutableError if the message is routed to no queue;
 //   - ErrNacked if its queue is full;
 //   - a *BrokerError if the broker refuses it, for example because the exchange is missing;
 //   - ErrNotSent or ErrUnconfirmed, wrapped with ctx's error or ErrTimeout, if time runs out;
 //   - ErrInvalid if the message can't be encoded.
 //
-// The message must not be changed before Publish returns, nor after ErrUnconfirmed.
+// The message must not be changed before Publish returns. If Publish returns ErrUnconfirmed, the
+// message must not be changed afterwards either.
 func (p *Producer) Publish(ctx context.Context, m Message) error {
 	record := p.records.Get().(*pending)
 	record.message = m
@@ -219,7 +221,7 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 }
 
 // Close stops accepting messages, waits for the results of pending messages, and stops the
-// producer. If ctx ends first, Close returns its error and the remaining messages fail with
+// producer. If ctx ends first, Close returns ctx's error and the remaining messages fail with
 // ErrClosed.
 func (p *Producer) Close(ctx context.Context) error {
 	p.stop.Do(func() { close(p.stopping) })
@@ -292,7 +294,9 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 			p.mu.live++
 			record.generation.live++
 			if p.mu.channel == nil || p.mu.live == 1 && p.mu.flight.len > 0 {
-				signal(p.sent) // The message may time out, or be confirmed before earlier abandoned messages.
+				// Wake the goroutine "settle": the message may time out, or may be confirmed before earlier
+				// messages that were abandoned.
+				signal(p.sent)
 			}
 		}
 		p.mu.Unlock()
@@ -307,7 +311,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	return nil
 }
 
-// notSent wraps err in ErrNotSent, and adds the broker's reason if it blocks publishers.
+// notSent wraps err in ErrNotSent. If the broker blocks publishers, notSent adds the broker's reason.
 func (p *Producer) notSent(err error) error {
 	p.mu.Lock()
 	channel := p.mu.channel
@@ -321,8 +325,8 @@ func (p *Producer) notSent(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotSent, err)
 }
 
-// abandon fails a message whose caller has stopped waiting, unless it has already ended. The broker
-// may still confirm it.
+// abandon fails a message whose caller has stopped waiting, unless the message has already ended. The
+// broker may still confirm an abandoned message.
 func (p *Producer) abandon(record *pending, cause error) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -382,7 +386,7 @@ func (p *Producer) unlock() {
 func (p *Producer) finish(r *pending, err error) {
 	p.window.leave(r.message.size())
 	if r.done == nil {
-		r.message = Message{} // Other records in the block may keep this one alive.
+		r.message = Message{} // Free the body: other records of the same block may keep r in memory.
 	}
 	if !r.ended {
 		r.gone = true

@@ -6,9 +6,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// maxSpan bounds the distance between the oldest and the newest sequence in flight, even if
-// messages between them have ended. Any message in flight may be republished, so all must stay
-// within the range in which a broker detects duplicates.
+// maxSpan bounds the distance between the oldest and the newest sequence number in flight, even if
+// the messages between them already have their results. Any message in flight may be republished, so
+// all of them must stay within the range in which a broker detects duplicates.
 const maxSpan = 4000
 
 // send sends the waiting messages in order, and opens a new channel whenever one closes.
@@ -24,7 +24,7 @@ func (p *Producer) send() {
 		p.mu.Unlock()
 		signal(p.sent)
 		if !p.feed(ch, encoder) {
-			withCloseTimeout(func() { _ = ch.Close() }) // No further result can arrive.
+			withCloseTimeout(func() { _ = ch.Close() }) // Ignore the error: no further result can arrive.
 			break
 		}
 		p.recover(ch)
@@ -49,7 +49,7 @@ func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 		case <-free:
 			r, free = p.take(), nil
 		default: // The broker blocks publishers.
-			signal(p.sent) // Waiting messages may time out.
+			signal(p.sent) // Wake the goroutine "settle", because waiting messages may time out.
 		}
 		if r == nil {
 			if held {
@@ -100,11 +100,12 @@ func (p *Producer) take() *pending {
 	return r
 }
 
-// isFarAhead reports whether a sequence is too far ahead of a message that may need a retry.
+// isFarAhead reports whether a sequence number is too far ahead of a message that may need a retry.
 // REQUIRES: mu held.
 func (p *Producer) isFarAhead(sequence int64) bool {
 	for _, sent := range []*deque{&p.mu.flight, &p.mu.backingOff} {
-		// Ended messages are not retried. Scan past them only if the span looks too large.
+		// A message that has its result is not retried, so it doesn't count. Finding the oldest message
+		// without a result takes a scan, so do that only if the span looks too large.
 		if sent.len > 0 && sequence-sent.at(0).sequence >= maxSpan {
 			if oldest := sent.oldest(); oldest > 0 && sequence-oldest >= maxSpan {
 				return true
@@ -121,7 +122,8 @@ func (p *Producer) refuse(r *pending, err error) {
 	p.finish(r, err)
 }
 
-// posted adds a sent message to the flight list. If the send failed, it goes back to waiting.
+// posted adds a sent message to the flight list. If the send failed, posted puts the message back in
+// the waiting list.
 func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -144,10 +146,10 @@ func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 // recover handles a closed channel. It moves the messages in flight back to the front of the
 // waiting list, in order.
 //
-// A broker that closes a channel because of a message does not say which one. So the suspects are
-// resent one at a time, and a message fails only if the channel closes while it is alone in flight.
-// An abandoned message counts as a suspect, but is not resent. If the whole connection was closed,
-// another producer may be the cause, so no message fails.
+// A broker that closes a channel because of a message does not say which message it was. So the
+// suspects are resent one at a time, and a message fails only if the channel closes while no other
+// message is in flight. A message whose caller has stopped waiting counts as a suspect, but is not
+// resent. If the whole connection was closed, another producer may be the cause, so no message fails.
 func (p *Producer) recover(ch *channel) {
 	why := awaitClosed(ch)
 	p.detachChannel()

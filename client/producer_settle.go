@@ -7,16 +7,17 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// lateConfirm is how long settle waits for the oldest message in flight before it checks the others
-// too.
+// lateConfirm is how long Producer.settle waits for the confirm of the oldest message in flight
+// before it also checks the other messages.
 const lateConfirm = 10 * time.Millisecond
 
-// settle ends messages as their confirms arrive, until the producer stops.
+// settle gives messages their results ("ends" them) as their confirms arrive, until the producer
+// stops.
 //
 // With amqp091-go, a goroutine can wait for only one confirm at a time. Confirms mostly arrive in
-// order, so settle waits for the oldest and then collects all that have arrived. While the oldest
-// is late, settle checks the others periodically, so that a stuck queue does not delay publishes to
-// other queues.
+// order, so settle waits for the oldest message's confirm and then collects all confirms that have
+// arrived. While that confirm is late, settle checks the other messages periodically, so that a stuck
+// queue does not delay publishes to other queues.
 func (p *Producer) settle() {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
@@ -61,7 +62,7 @@ type front struct {
 	channel   *channel        // nil while there is none
 	confirmed <-chan struct{} // closed when the oldest message in flight is settled; nil if there is none
 	sequence  int64           // that message's sequence
-	busy      bool            // some messages have not ended
+	busy      bool            // true if some messages have no result yet
 }
 
 func (p *Producer) front() front {
@@ -90,7 +91,8 @@ func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
-// sweep ends the settled messages at the front of the flight list. With all, it checks the whole list.
+// sweep ends the settled messages at the front of the flight list. If the argument "all" is true, it
+// checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -113,7 +115,8 @@ func (p *Producer) sweep(all bool) {
 		break
 	}
 	p.mu.settled = settled
-	// Read the returns after the confirms, since a return arrives before its confirm.
+	// Read the returns after checking the confirms. A message's basic.return arrives before its confirm,
+	// so this order misses no return of a confirmed message.
 	p.noteReturns(p.mu.channel)
 	for _, i := range settled {
 		r := flight.at(i)
@@ -168,8 +171,9 @@ func (p *Producer) note(r amqp.Return) {
 	p.noteReturn(&r)
 }
 
-// noteReturn marks the returned message, or the oldest if several have the same id. If the message
-// is not in the flight list yet, the return is saved in earlyReturns. REQUIRES: mu held.
+// noteReturn marks a message as returned by the broker. If several messages have the same id, it
+// marks the oldest. If the message is not in the flight list yet, the return is saved in
+// earlyReturns. REQUIRES: mu held.
 func (p *Producer) noteReturn(back *amqp.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {
@@ -180,7 +184,8 @@ func (p *Producer) noteReturn(back *amqp.Return) {
 	p.mu.earlyReturns = append(p.mu.earlyReturns, *back)
 }
 
-// claim checks earlyReturns for the return of a message that was just added to flight. REQUIRES: mu held.
+// claim checks whether earlyReturns holds a basic.return for a message that was just added to the
+// flight list. REQUIRES: mu held.
 func (p *Producer) claim(r *pending) {
 	for i := range p.mu.earlyReturns {
 		if p.isReturned(r, &p.mu.earlyReturns[i]) {
@@ -191,7 +196,7 @@ func (p *Producer) claim(r *pending) {
 	}
 }
 
-// isReturned reports whether back is the return of r.
+// isReturned reports whether the argument "back" is the basic.return for the message r.
 func (p *Producer) isReturned(r *pending, back *amqp.Return) bool {
 	if !p.config.NotIdempotent {
 		return back.Headers[sequenceHeader] == r.sequence

@@ -58,7 +58,7 @@ func TestPublishReportsEachOutcome(t *testing.T) {
 		t.Errorf("Publish of an unroutable message = %v, want an UnroutableError with 312 NO_ROUTE", err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "nowhere", DropUnroutable: true}); err != nil {
-		t.Errorf("with DropUnroutable: %v, want nil", err)
+		t.Errorf("Publish with DropUnroutable = %v, want nil", err)
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(ctx, client.Message{Exchange: "missing"}); !errors.As(err, &refused) || refused.Code != 404 {
@@ -148,7 +148,7 @@ func TestManyGoroutinesPublish(t *testing.T) {
 		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want 400", got)
 	}
 	if s := c.Stats(); s.Published != 400 || s.Confirmed != 400 || s.Delivered != 400 || s.Acked != 400 {
-		t.Errorf("stats %+v, want 400 published, confirmed, delivered and acked", s)
+		t.Errorf("the stats are %+v, want 400 published, confirmed, delivered and acked", s)
 	}
 }
 
@@ -218,7 +218,8 @@ func TestNacksAndConfirmsOutOfOrder(t *testing.T) {
 	}
 }
 
-// Each return is matched to its message before the confirm, even if many messages are returned.
+// Each basic.return is matched to its message before the message's confirm is handled, even if many
+// messages are returned.
 func TestManyUnroutableMessages(t *testing.T) {
 	parallel(t)
 	for _, config := range []client.ProducerConfig{{}, {NotIdempotent: true}} {
@@ -244,7 +245,7 @@ func TestManyUnroutableMessages(t *testing.T) {
 		for i, confirmation := range all {
 			var unroutable *client.UnroutableError
 			if err := confirmation.Wait(deadline(t)); errors.As(err, &unroutable) != (i%3 > 0) {
-				t.Fatalf("%+v: message %d: %v, want an UnroutableError unless the number is a multiple of 3", config, i, err)
+				t.Fatalf("config %+v: message %d failed with %v, want an UnroutableError unless the message's number is a multiple of 3", config, i, err)
 			}
 		}
 	}
@@ -301,7 +302,7 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 		t.Errorf("the second connection carried %d messages, want at least %d", len(second), n-5)
 	}
 	if s := c.Stats(); s.Confirmed != n || s.Republished < n/2-5 {
-		t.Errorf("stats %+v, %d messages on the second connection; want all confirmed and about half or more republished", s, len(second))
+		t.Errorf("the stats are %+v and the second connection carried %d messages; want all messages confirmed, and about half or more republished", s, len(second))
 	}
 }
 
@@ -341,7 +342,7 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 	declare(t, c, client.Queue{Name: "q"})
 	states := c.Watch()
 	p := producer(t, c, client.ProducerConfig{})
-	// Like RabbitMQ, the broker blocks a connection once it publishes.
+	// Like RabbitMQ, the broker blocks a connection only after the client has published on it.
 	first, err := p.PublishAsync(deadline(t), client.Message{RoutingKey: "q"})
 	if err != nil {
 		t.Fatal(err)
@@ -357,7 +358,7 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 	if !errors.Is(err, client.ErrNotSent) || !strings.Contains(err.Error(), "blocks publishers") || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Publish = %v, want ErrNotSent, DeadlineExceeded and the reason for the block", err)
 	}
-	// The client keeps reading the connection, so it would see a result for the first message.
+	// The client keeps reading the blocked connection, so it would notice if the first message failed.
 	if err := first.Err(); err != nil {
 		t.Errorf("the first message failed: %v", err)
 	}

@@ -17,7 +17,7 @@ type proxy struct {
 
 	mu struct {
 		sync.Mutex
-		conns  map[net.Conn]bool // true: data read from this connection is dropped
+		conns  map[net.Conn]bool // the value is true if data read from the connection is dropped
 		closed bool
 	}
 }
@@ -54,7 +54,7 @@ func (p *proxy) cut() {
 	}
 }
 
-// mute drops the data of the current connections for a while, and then cuts them.
+// mute drops the data of the current connections for the given time, and then cuts the connections.
 func (p *proxy) mute(until time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

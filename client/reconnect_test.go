@@ -53,11 +53,11 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	}
 	s := c.Stats()
 	if s.Confirmed != 2*n || s.Reconnects < 8 {
-		t.Errorf("stats %+v, want all messages confirmed and at least 8 reconnects", s)
+		t.Errorf("the stats are %+v, want all messages confirmed and at least 8 reconnects", s)
 	}
 	t.Logf("%+v", s)
-	// The queue without consumers holds each message once, in order. (The consumed queue can't show
-	// this: redeliveries arrive after messages that were already delivered.)
+	// The queue without consumers holds each message once, in order. (The order can't be checked on the
+	// consumed queue, because a redelivery arrives after later messages.)
 	kept := once(take(t, c, "kept"))
 	for i, d := range kept {
 		if string(d.Body) != fmt.Sprint(i) {
@@ -176,7 +176,7 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 		var refused *client.BrokerError
 		if code := 0; errors.As(err, &refused) && refused.Server {
 			if code = refused.Code; code != test.code {
-				t.Errorf("%s: code %d, want %d", test.urls, code, test.code)
+				t.Errorf("Dial(%s) failed with reply code %d, want %d", test.urls, code, test.code)
 			}
 		}
 		if !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "ret@") {

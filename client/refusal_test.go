@@ -29,7 +29,8 @@ func (a *attempts) note(p published) int {
 	return len(a.all[p.body])
 }
 
-// same checks that a body arrived the given number of times, always with the same sequence and id.
+// same checks that a body arrived the given number of times, always with the same sequence number
+// and id.
 func (a *attempts) same(t *testing.T, body string, times int) {
 	t.Helper()
 	a.mu.Lock()
@@ -45,8 +46,8 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 	}
 }
 
-// A broker that times out waiting for its copies nacks a message that it may have stored. A retry
-// is safe only with the original sequence.
+// If a broker times out waiting for the other copies, it nacks a message that it may have stored. A
+// retry is safe only with the original sequence number.
 func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 	parallel(t)
 	var came attempts
@@ -80,15 +81,15 @@ func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 	came.same(t, "full", 3)
 	came.same(t, "late", 3)
 	if s := c.Stats(); s.Nacked != 1 || s.Confirmed != 2 || s.Republished != 6 {
-		t.Errorf("stats %+v, want 1 nacked, 2 confirmed and 6 republished", s)
+		t.Errorf("the stats are %+v, want 1 nacked, 2 confirmed and 6 republished", s)
 	}
-	// Without a sequence, a retry could duplicate the message.
+	// Without a sequence number, a retry could duplicate the message, so the producer doesn't retry.
 	q := producer(t, c, client.ProducerConfig{NotIdempotent: true})
 	if err := q.Publish(deadline(t), client.Message{Body: []byte("full"), MessageID: "own"}); !errors.Is(err, client.ErrNacked) {
 		t.Errorf("Publish = %v, want ErrNacked", err)
 	}
 	if s := c.Stats(); s.Nacked != 2 || s.Republished != 6 {
-		t.Errorf("stats %+v, want 2 nacked and still 6 republished", s)
+		t.Errorf("the stats are %+v, want 2 nacked and still 6 republished", s)
 	}
 }
 
@@ -123,7 +124,7 @@ func TestANackedMessageRunsOutOfTime(t *testing.T) {
 	}
 }
 
-// abandon publishes a message, and cancels the call once the broker has received it.
+// abandon publishes a message, and cancels the call once the broker has received the message.
 func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan struct{}) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -141,7 +142,7 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 }
 
 // AMQP does not say which message made the broker close a channel. The cause may be a message whose
-// caller has stopped waiting.
+// caller has stopped waiting, so the producer must not blame the remaining message.
 func TestChannelCloseByAbandonedMessageDoesNotFailOthers(t *testing.T) {
 	parallel(t)
 	var came attempts
@@ -228,7 +229,7 @@ func TestInvalidInputIsRefusedBeforeSending(t *testing.T) {
 		t.Error(err)
 	}
 	if s := c.Stats(); s.Reconnects != 0 || s.Published != 1 {
-		t.Errorf("stats %+v, want no reconnect and 1 published", s)
+		t.Errorf("the stats are %+v, want no reconnect and 1 published", s)
 	}
 }
 
@@ -246,7 +247,7 @@ func (meddler) Process(ctx context.Context, _ *client.Delivery) (context.Context
 	return ctx, nil
 }
 
-// A return that arrives just before the channel closes is not lost, no matter which of the
+// A basic.return that arrives just before the channel closes is not lost, no matter which of the
 // producer's goroutines sees it first.
 func TestReturnBeforeChannelCloseIsReported(t *testing.T) {
 	parallel(t)

@@ -111,7 +111,7 @@ type rolled struct {
 	struck    []time.Time            // when a broker was killed
 	seen      map[string]bool
 	doubled   []string
-	arrived   chan struct{} // signals each delivery
+	arrived   chan struct{} // is signaled at each delivery
 }
 
 // roll runs producers and consumers while brokers are killed. It fails the test if a confirmed
@@ -165,7 +165,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 		total.Redelivered += s.Redelivered
 		total.Stale += s.Stale
 	}
-	t.Logf("%d kills; %d messages confirmed, %d not; %d duplicated without the redelivered flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
+	t.Logf("%d kills; %d messages confirmed, %d not confirmed; %d duplicated without the redelivered flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
 		strikes, len(r.confirmed), r.unknown, len(r.doubled), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
 	return r
 }
@@ -185,7 +185,8 @@ func (r *rolled) told(times []time.Time) string {
 	return strings.Join(list, ", ")
 }
 
-// rollLogger logs to the file that MIRRORMQ_TEST_LOG names, if any.
+// rollLogger returns a logger that writes to the file named by MIRRORMQ_TEST_LOG, or nil if that
+// variable is not set.
 func rollLogger(t *testing.T) *slog.Logger {
 	path := os.Getenv("MIRRORMQ_TEST_LOG")
 	if path == "" {
@@ -203,7 +204,7 @@ func rollLogger(t *testing.T) *slog.Logger {
 func (r *rolled) strike(t *testing.T, brokers victims) (strikes int) {
 	t.Helper()
 	for end := time.Now().Add(*rollFor); ; strikes++ {
-		<-time.After(*rollEvery) // Messages flow before each kill, and after the last.
+		<-time.After(*rollEvery) // Let messages flow before each kill, and after the last kill.
 		if strikes > 0 && time.Now().After(end) {
 			return strikes
 		}

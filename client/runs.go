@@ -29,7 +29,8 @@ func (r *runs) add(tag uint64) {
 	}
 }
 
-// cut removes the first run if it begins with the tag first, and returns its last tag. O(runs).
+// cut removes the first run if that run begins with the given tag, and returns the run's last tag.
+// O(runs).
 func (r *runs) cut(first uint64) (last uint64, ok bool) {
 	if len(*r) == 0 || (*r)[0].first != first {
 		return 0, false

@@ -22,7 +22,7 @@ type session struct {
 	from endpoint
 	pipe *pipe         // conn's socket
 	done chan struct{} // closed when the connection is gone
-	err  error         // why the connection ended; set before done is closed
+	err  error         // why the connection ended; set before the channel "done" is closed
 
 	mu struct {
 		sync.Mutex
@@ -52,7 +52,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // stops ctx from interrupting the raw socket
+	release := func() bool { return true } // a call of release stops ctx from interrupting the raw socket
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {
@@ -77,7 +77,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 		err = context.Cause(ctx)
 	}
 	if err != nil && raw != nil {
-		_ = raw.Close() // The library leaves it open if the handshake got stuck.
+		_ = raw.Close() // The library leaves the socket open if the handshake got stuck.
 	}
 	return conn, raw, err
 }
@@ -118,8 +118,9 @@ func (s *session) gone() bool {
 	}
 }
 
-// pause waits for d before a retry, or until the connection is gone, since the retry can then use a
-// new one. If the connection is already closing, pause ignores d.
+// pause waits for the duration d before a retry. It returns early when the connection is gone, since
+// the retry can then use a new connection. If the connection is already closing, pause ignores d and
+// waits until the connection is gone.
 func (s *session) pause(ctx context.Context, d time.Duration) error {
 	var over <-chan time.Time
 	if !s.conn.IsClosed() {
@@ -172,7 +173,7 @@ func (s *session) blockedFor() string {
 	}
 }
 
-// close ends the connection, and waits for it.
+// close ends the connection, and waits until it is gone.
 func (s *session) close() {
 	_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // The error no longer matters.
 	<-s.done

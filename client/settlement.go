@@ -30,7 +30,8 @@ type settlements struct {
 		closed bool
 	}
 
-	// Owned by run. All tags up to the field low are settled, and so are those in the set ahead.
+	// These fields are owned by the goroutine "run". All tags up to "low" are settled. The set "ahead"
+	// holds the settled tags above "low".
 	low   uint64
 	ahead runs
 }
@@ -58,7 +59,7 @@ func (s *settlements) settle(tag uint64, how settlement) bool {
 	return true
 }
 
-// close sends the remaining settlements, and waits at most closeTimeout for that.
+// close sends the remaining settlements, and waits at most closeTimeout until they are sent.
 func (s *settlements) close() {
 	s.mu.Lock()
 	s.mu.closed = true

@@ -79,8 +79,8 @@ func (w *watchers) watch() <-chan Status {
 	return c
 }
 
-// notify sends a change to all watchers. If a channel is full, it drops its oldest change, since
-// the current state matters most.
+// notify sends a change to all watchers. If a watcher's channel is full, notify drops the oldest
+// change in that channel, since the current state matters most.
 func (w *watchers) notify(s Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -70,11 +70,11 @@ func (s *subscription) empty() (bool, error) {
 // deliveries.
 func (s *subscription) close() {
 	s.settlements.close()
-	withCloseTimeout(func() { _ = s.channel.Close() }) // It may be closed already.
+	withCloseTimeout(func() { _ = s.channel.Close() }) // The channel may be closed already.
 }
 
-// withCloseTimeout runs fn and waits at most closeTimeout for it. If the broker hangs, fn returns when the
-// connection closes.
+// withCloseTimeout runs fn and waits at most closeTimeout for it. If the broker hangs, fn keeps
+// running in the background until the connection closes.
 func withCloseTimeout(fn func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -84,8 +84,8 @@ func withCloseTimeout(fn func()) {
 	}, func(struct{}) {})
 }
 
-// within runs fn and returns its result. If ctx ends first, within returns ctx's cause, and passes
-// fn's value to drop if fn succeeds later.
+// within runs fn and returns its result. If ctx ends first, within returns ctx's cause. If fn then
+// succeeds later, its value is passed to the function "drop".
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
 	type result struct {
 		value T

@@ -56,17 +56,17 @@ type DeadLetter struct {
 	RoutingKey string
 }
 
-// Queue declares a queue. The zero value of a field means the broker's default. RabbitMQ honors
-// Copies. MirrorMQ accepts it but still uses its brokers' --copies instead, and Declare logs a
-// warning.
+// Queue declares a queue. The zero value of a field means the broker's default. RabbitMQ honors the
+// field Copies. MirrorMQ accepts that field but uses its brokers' --copies flag instead, and Declare
+// logs a warning.
 type Queue struct {
 	// Name is required; UniqueName generates one.
 	Name string
 	// Type is ClassicQueue, QuorumQueue or "".
 	Type string
 	// A Transient queue need not survive a broker restart. An Exclusive queue belongs to this client
-	// and is deleted with its connection. An AutoDelete queue is deleted with its last consumer. Such
-	// a queue is empty when a reconnect recreates it.
+	// and is deleted with its connection. An AutoDelete queue is deleted with its last consumer. If one
+	// of these queues was deleted and a reconnect recreates it, the queue is empty.
 	Transient, Exclusive, AutoDelete bool
 	// AckQuorum decides when a publish is confirmed: "leader", "majority", "all" or a
 	// number of copies on disk. MirrorMQ only.
@@ -78,9 +78,9 @@ type Queue struct {
 	TTL time.Duration
 	// Expires deletes the queue after this long without a consumer, get or declare.
 	Expires time.Duration
-	// MaxLength and MaxBytes (of bodies) bound the ready messages; messages that consumers hold don't
-	// count. Overflow says what happens at the limit. By default the oldest messages are
-	// dead-lettered or dropped. A refused publish fails with ErrNacked.
+	// MaxLength bounds the number of ready messages, and MaxBytes the total size of their bodies.
+	// Messages that consumers hold don't count. Overflow says what happens at the limit. By default the
+	// oldest messages are dead-lettered or dropped. A refused publish fails with ErrNacked.
 	MaxLength, MaxBytes int64
 	Overflow            Overflow
 	// DeadLetter receives the messages that leave the queue without an ack.
@@ -116,7 +116,7 @@ func (q Queue) validate() error {
 	return checkTable("the queue's arguments", q.arguments())
 }
 
-// arguments returns the x-arguments that the fields stand for.
+// arguments returns the x-arguments that correspond to the queue's fields.
 func (q Queue) arguments() amqp.Table {
 	table := amqp.Table{}
 	add := func(name string, value any, given bool) {

@@ -65,10 +65,10 @@ func TestDeclarationsAreRemembered(t *testing.T) {
 	}
 	d.forget(Queue{Name: "mine"})
 	if got := d.all(Consuming); len(got) != 3 {
-		t.Errorf("after deleting a queue: %+v, want 3 declarations", got)
+		t.Errorf("after deleting a queue, all(Consuming) = %+v, want 3 declarations", got)
 	}
 	d.forget(Exchange{Name: "e"})
 	if got := d.all(Consuming); len(got) != 1 {
-		t.Errorf("after deleting an exchange: %+v, want 1 declaration", got)
+		t.Errorf("after deleting an exchange, all(Consuming) = %+v, want 1 declaration", got)
 	}
 }

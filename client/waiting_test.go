@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// The producer's Timeout also bounds the wait for a full window.
+// The producer's Timeout also bounds the wait for room in a full window.
 func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 	parallel(t)
 	f := startFake(t, func(*fakeChannel, published) {})
@@ -27,7 +27,8 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 	}
 }
 
-// An abandoned message that is never confirmed does not block messages thousands of sequences later.
+// An abandoned message that is never confirmed does not block later messages, even if their sequence
+// numbers are thousands higher.
 func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 	parallel(t)
 	stuck := make(chan struct{}, 1)
@@ -55,7 +56,7 @@ func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 // Flush waits only for earlier messages, so it returns although other goroutines keep publishing.
 func TestFlushIgnoresLaterPublishes(t *testing.T) {
 	parallel(t)
-	// The broker confirms each message only when the next arrives, so one is always unconfirmed.
+	// The broker confirms each message only when the next arrives, so one message is always unconfirmed.
 	f := startFake(t, func(ch *fakeChannel, p published) { ch.ack(p.tag - 1) })
 	p := producer(t, dial(t, f.url(), quick()), client.ProducerConfig{Window: 10})
 	publishing, stop := context.WithCancel(context.Background())

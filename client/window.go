@@ -28,8 +28,9 @@ func newWindow(count int, bytes int64) *window {
 	return &window{slots: make(chan struct{}, count), maxBytes: bytes}
 }
 
-// enter reserves room for a message of the given size. It returns ctx's cause if ctx ends,
-// ErrClosed if stopping is closed, and ErrTimeout after patience (never, if that is negative).
+// enter reserves room for a message of the given size. It returns ctx's cause if ctx ends, ErrClosed
+// if the channel "stopping" is closed, and ErrTimeout after the duration "patience". A negative
+// duration means no timeout.
 func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64, patience time.Duration) error {
 	var late alarm // The timer is set only if the caller has to wait.
 	defer late.release()
@@ -87,7 +88,8 @@ var timers = sync.Pool{New: func() any {
 	return t
 }}
 
-// alarm is a pooled timer that starts on the first call of set. With a negative d it never fires.
+// alarm is a pooled timer that starts on the first call of its method set. It never fires if that
+// method is given a negative duration.
 type alarm struct{ timer *time.Timer }
 
 func (a *alarm) set(d time.Duration) <-chan time.Time {

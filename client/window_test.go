@@ -114,7 +114,7 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 		acks    []uint64
 		through uint64
 		rest    []uint64
-		after   uint64 // the expected value of low after the call
+		after   uint64 // the expected value of the field "low" after the call
 	}{
 		{"no acks", 0, nil, nil, 0, nil, 0},
 		{"consecutive tags", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
@@ -126,7 +126,7 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 		s := &settlements{low: test.low, ahead: test.ahead}
 		through, rest := s.advance(test.acks)
 		if through != test.through || !slices.Equal(rest, test.rest) || s.low != test.after {
-			t.Errorf("%s: through %d, rest %v, low %d, want %d, %v, %d", test.name, through, rest, s.low, test.through, test.rest, test.after)
+			t.Errorf("%s: advance = %d, %v and leaves s.low = %d; want %d, %v and %d", test.name, through, rest, s.low, test.through, test.rest, test.after)
 		}
 	}
 }
@@ -159,21 +159,21 @@ func TestTagRangesAgreeWithSet(t *testing.T) {
 			for _, run := range r {
 				for tag := run.first; tag <= run.last; tag++ {
 					if !set[tag] || tag <= low {
-						t.Fatalf("the runs %v include tag %d, which is unsettled or not above low %d", r, tag, low)
+						t.Fatalf("the runs %v include tag %d, want only settled tags above %d", r, tag, low)
 					}
 				}
 				if set[run.first-1] && run.first-1 > low || set[run.last+1] {
-					t.Fatalf("the runs %v split consecutive tags", r)
+					t.Fatalf("the runs are %v, want consecutive tags in a single run", r)
 				}
 			}
 		}
 		if low != 100 || len(r) != 0 {
-			t.Fatalf("low is %d and the runs are %v, want 100 and none", low, r)
+			t.Fatalf("the tags up to %d were cut and the runs %v remain, want 100 and no runs", low, r)
 		}
 	}
 }
 
-// insert keeps the order of sequences, even among nil slots.
+// deque.insert keeps messages ordered by sequence number, even if the deque has nil slots.
 func TestDequeInsertKeepsOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

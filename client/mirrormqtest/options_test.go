@@ -82,7 +82,7 @@ func metric(t *testing.T, server *mirrormqtest.Server, name string) string {
 	}
 	_, rest, found := strings.Cut(string(text), "\n"+name+" ")
 	if !found {
-		t.Fatalf("no metric %s", name)
+		t.Fatalf("the broker's /metrics page has no metric %s", name)
 	}
 	value, _, _ := strings.Cut(rest, "\n")
 	return value

@@ -13,11 +13,12 @@ import (
 // destination is the target or source of a message, named by the conventions for RabbitMQ.
 type destination struct {
 	name string
-	// template is like name, but per-client queue names are replaced by the placeholder {generated}.
-	// Span names use it.
+	// template is like the field "name", but per-client queue names are replaced by the placeholder
+	// {generated}. It is used in the names of spans.
 	template string
 	// bounded is the name of the exchange or queue, or the placeholder for a per-client queue.
-	// Metrics use it, since routing keys may contain ids, and each id would create a series.
+	// Metrics use this field instead of "name", because routing keys may contain ids, and each id would
+	// create a time series.
 	bounded string
 }
 
@@ -84,11 +85,12 @@ func (d destination) label() attribute.KeyValue {
 	return attribute.String(nameKey, d.bounded)
 }
 
-// maxReplies bounds each of the two generations of remembered reply queues.
+// maxReplies bounds each of the two sets of reply queue names that the type "replies" keeps: the
+// current set and the previous one.
 const maxReplies = 4096
 
-// replies remembers the queues that recent messages named in reply_to. Each requesting client has
-// such a queue, with an arbitrary name. replies is safe for concurrent use.
+// replies remembers the queue names in the reply_to property of recent messages. Each client that
+// sends requests has such a queue, with an arbitrary name. The type is safe for concurrent use.
 type replies struct {
 	mu            sync.Mutex
 	names, before map[string]struct{}

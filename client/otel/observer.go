@@ -112,8 +112,8 @@ func (o *observer) Publish(ctx context.Context, m *client.Message) func(error) {
 	}
 }
 
-// Process implements client.Observer. The handler's span is a child of the
-// publisher's, and linked to it.
+// Process implements client.Observer. The handler's span is a child of the publisher's span, and is
+// also linked to that span.
 func (o *observer) Process(ctx context.Context, d *client.Delivery) (context.Context, func(error)) {
 	begun := time.Now()
 	sender := trace.SpanContextFromContext(o.propagator.Extract(context.Background(), carrier(d.Headers)))
@@ -133,7 +133,7 @@ func (o *observer) Process(ctx context.Context, d *client.Delivery) (context.Con
 	}
 }
 
-// end ends a span, and returns the attributes of its metrics.
+// end ends a span, and returns the attributes for the operation's metrics.
 func (o *observer) end(span trace.Span, attributes []attribute.KeyValue, err error) []attribute.KeyValue {
 	if err != nil {
 		kind := attribute.String("error.type", errorType(err))

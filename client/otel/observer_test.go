@@ -99,8 +99,8 @@ func TestTraceContextPropagatesThroughTheBroker(t *testing.T) {
 	}
 }
 
-// Each requesting client has its own reply queue. If metrics included its name, the number of
-// series would grow with the number of clients.
+// Each client that sends requests has its own reply queue. If metrics included the queue's name, the
+// number of series would grow with the number of clients.
 func TestReplyQueuesMakeOneSeries(t *testing.T) {
 	ctx, reader := t.Context(), metric.NewManualReader()
 	observer := otel.NewObserver(otel.Config{MeterProvider: metric.NewMeterProvider(metric.WithReader(reader))})
@@ -117,10 +117,10 @@ func TestReplyQueuesMakeOneSeries(t *testing.T) {
 		}
 	}
 	if got := seriesOf(t, reader, "messaging.client.sent.messages"); !slices.Equal(got, []string{"{generated}"}) {
-		t.Errorf("the sent series are %q, want {generated}", got)
+		t.Errorf("the series of sent messages are %q, want {generated}", got)
 	}
 	if got := seriesOf(t, reader, "messaging.client.consumed.messages"); !slices.Equal(got, []string{"work", "{generated}"}) {
-		t.Errorf("the consumed series are %q, want work and {generated}", got)
+		t.Errorf("the series of consumed messages are %q, want work and {generated}", got)
 	}
 }
 
@@ -136,10 +136,10 @@ func TestRoutingKeysAddNoMetricSeries(t *testing.T) {
 	observer.Publish(t.Context(), &client.Message{RoutingKey: "shipping"})(nil)
 	observer.Publish(t.Context(), &client.Message{})(nil)
 	if got := seriesOf(t, reader, "messaging.client.sent.messages"); !slices.Equal(got, []string{"amq.default", "orders", "shipping"}) {
-		t.Errorf("the sent series are %q, want amq.default, orders and shipping", got)
+		t.Errorf("the series of sent messages are %q, want amq.default, orders and shipping", got)
 	}
 	if got := seriesOf(t, reader, "messaging.client.consumed.messages"); !slices.Equal(got, []string{"shipping"}) {
-		t.Errorf("the consumed series are %q, want shipping", got)
+		t.Errorf("the series of consumed messages are %q, want shipping", got)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestDestinationsAreNamedAsTheConventionsSay(t *testing.T) {
 		ended := spans.Ended()
 		last := ended[len(ended)-1]
 		if last.Name() != c.span || !has(last.Attributes(), "messaging.destination.name", c.name) {
-			t.Errorf("want %+v, got the span %s with %v", c, last.Name(), last.Attributes())
+			t.Errorf("case %+v: got span %s with attributes %v, want the span and destination name of the case", c, last.Name(), last.Attributes())
 		}
 	}
 }

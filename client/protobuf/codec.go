@@ -1,5 +1,5 @@
 // Package protobuf is the SDK's codec for protocol buffers. The package is separate so that
-// programs that don't use them don't link them.
+// programs that don't use protocol buffers don't link the protobuf library.
 package protobuf
 
 import (
