@@ -8,19 +8,19 @@ const (
 	// Send sends Message to broker To as a datagram on the link that carries beats. It may get
 	// lost.
 	Send ActionKind = iota + 1
-	// ForgetLeader calls raft's ForgetLeader, without which this mirror ignores votes.
+	// ForgetLeader calls raft's ForgetLeader. Without that call, this mirror ignores vote requests.
 	ForgetLeader
-	// Campaign calls raft's Campaign. If Term is not 0 the election must be for exactly
-	// that term: the owner first raises raft's term to Term-1 if it is lower
-	// (replicate's RaiseTerm), and does nothing if it is Term or higher already.
+	// Campaign calls raft's Campaign. If Term is not 0, the election must be for exactly that term.
+	// So if raft's term is below Term-1, the group's owner first raises it to Term-1 (replicate's
+	// RaiseTerm). If raft's term is already Term or higher, the owner does nothing.
 	Campaign
 	// TransferLeader calls raft's TransferLeader to broker To.
 	TransferLeader
 	// Fence makes this member refuse leaders of terms below Term, for ever (replicate's
-	// Fence). LocalState.Fence reports the term once that is durable.
+	// Fence). LocalState.Fence reports the term once the fence is durable.
 	Fence
-	// Promoted reports that Promotion happened. The owner adds it to a History, logs
-	// and counts it.
+	// Promoted reports that a member became the leader. The owner adds the action's Promotion to a
+	// History, logs it and counts it.
 	Promoted
 )
 

@@ -3,7 +3,7 @@ package elect
 import "time"
 
 const (
-	// backoffMemory is the time without a useless change of leader after which the count resets.
+	// backoffMemory is how long after the last useless change of leader the count of such changes resets.
 	backoffMemory = 30 * time.Second
 	// maxBackoffDoublings bounds how often a wait doubles.
 	maxBackoffDoublings = 4
@@ -11,12 +11,12 @@ const (
 
 // backoff counts useless changes of leader. A change is useless if the former leader was only slow.
 // On a busy machine the next leader is just as slow, and each change causes a pause. So each
-// useless change doubles the wait for the next one.
+// useless change doubles the wait before the next change.
 //
-// A change counts as useless until the backbone loses the former leader.
+// A change counts as useless unless the backbone later reports the former leader as unreachable.
 type backoff struct {
 	useless int
-	// from names the leader that the last change replaced. The field at holds the time of that change.
+	// The field "from" names the leader that the last change replaced, and "at" is the time of that change.
 	from string
 	at   time.Time
 }
@@ -26,7 +26,8 @@ func (b *backoff) replaced(now time.Time, leader string) {
 	*b = backoff{useless: min(b.count(now)+1, maxBackoffDoublings), from: leader, at: now}
 }
 
-// lost removes the last change from the count if the replaced leader turns out to be lost.
+// The method "lost" removes the last change from the count if the replaced leader turns out to be
+// unreachable.
 func (b *backoff) lost(broker string) {
 	if broker == b.from {
 		b.useless, b.from = b.useless-1, ""

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// replaceSilentLeader waits until the mirror opens a round, and lets another broker win it. It
-// returns how long the mirror has waited.
+// replaceSilentLeader waits until the mirror opens an election round, and lets another broker win
+// the round. It returns how long the mirror has waited.
 func (l *lone) replaceSilentLeader(by string) time.Duration {
 	begun := l.now
 	for l.round == nil {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// BalanceLimiter limits a broker to one transfer of leadership to a preferred leader at a time.
+// BalanceLimiter lets a broker run only one balancing transfer at a time. A balancing transfer hands
+// leadership to a preferred leader.
 // All electors of the broker share it; it is safe for concurrent use.
 type BalanceLimiter struct {
 	mu struct {
@@ -14,7 +15,8 @@ type BalanceLimiter struct {
 	}
 }
 
-// balanceInterval is the minimum time between two such transfers. It is longer than a transfer.
+// balanceInterval is the minimum time between two balancing transfers. It is longer than a transfer
+// takes.
 const balanceInterval = time.Second
 
 // take reports whether the caller may transfer leadership now.
@@ -64,6 +66,6 @@ func (e *Elector) balanceCooldown(now time.Time, v *voter) time.Duration {
 }
 
 const (
-	lossMemory           = 32 // cooldowns after which the losses of a leader are forgotten
+	lossMemory           = 32 // after this many cooldowns, it is forgotten that a broker was lost while leading
 	maxCooldownDoublings = 4
 )

@@ -15,8 +15,8 @@ import (
 const BeatInterval = 50 * time.Millisecond
 
 // DefaultHang is how long a log's oldest write may wait for its fsync before the log counts as
-// hanging. If the disk was slow recently, the owner extends this to at most 1 s by reporting the
-// write as younger than it is.
+// hanging. If the disk was slow recently, the group's owner extends this limit to at most 1 s. It
+// does so by reporting the write as younger than it is.
 const DefaultHang = 250 * time.Millisecond
 
 // Beat says that a broker leads a group, and that the group's loop and log make
@@ -60,9 +60,9 @@ func NewBeater(hang time.Duration) *Beater {
 }
 
 // Lead records that this broker leads a group. The group's loop calls Lead on every tick. A loop
-// that has not called it within the hang limit counts as hanging, and its group is left out of the
-// beats. If Make was not called either during that time, the whole broker was paused, and the time
-// does not count.
+// that has not called Lead within the hang limit counts as hanging, and its group is left out of the
+// beats. If Make was not called during that time either, the whole broker was paused, and that time
+// does not count towards the limit.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,8 +108,8 @@ func (b *Beater) find(group entry.GroupID) (at int, found bool) {
 }
 
 // Make appends the datagram to dst. It returns false if there is nothing to send, because this
-// broker leads no group or its log hangs. oldest is the start time of the oldest unsynced write, or
-// zero if there is none.
+// broker leads no group or its log hangs. The argument "oldest" is the start time of the oldest
+// unsynced write, or zero if there is none.
 func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -145,14 +145,14 @@ func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	return dst, true
 }
 
-// hangs reports whether the write that started at oldest has waited longer than hang.
+// hangs reports whether the write that started at the time "oldest" has waited longer than the limit.
 func hangs(now, oldest time.Time, hang time.Duration) bool {
 	return !oldest.IsZero() && now.Sub(oldest) > hang
 }
 
 // ParseBeats calls fn with each beat of a datagram.
 //
-// Errors: ErrMessage; fn was called with the beats before the malformed one.
+// Errors: ErrMessage. In that case fn was already called with the beats that precede the malformed one.
 func ParseBeats(b []byte, fn func(Beat)) error {
 	r := varint.NewReader(b)
 	if !IsBeats(b) {

@@ -16,8 +16,8 @@ type Config struct {
 	// Self is this broker's name.
 	Self string
 	// Voters are the names of the brokers that vote in the group, the preferred leader first. Every
-	// broker must be given the same order, which also breaks ties between equal positions. A learner
-	// is not a voter, and only listens.
+	// broker must be given the same order. That order also breaks ties between equal log positions. A
+	// learner is not a voter, and only listens.
 	Voters []string
 	// Listeners are brokers that do not vote but are notified of each promotion.
 	Listeners []string
@@ -31,17 +31,17 @@ type Config struct {
 }
 
 // Timing holds an Elector's timeouts and intervals. If recent beats were late, LeaderTimeout grows
-// to three times the longest gap between them, but at most triples. JoinTimeout, PositionLifetime
-// and CampaignStagger grow in proportion.
+// to three times the longest gap between them, but to at most three times its configured value.
+// JoinTimeout, PositionLifetime and CampaignStagger grow in proportion.
 type Timing struct {
-	// LeaderTimeout is how long a mirror waits for a beat before it opens a round. 300
-	// ms by default.
+	// LeaderTimeout is how long a mirror waits for a beat before it opens an election round (see the
+	// package documentation). 300 ms by default.
 	LeaderTimeout time.Duration
 	// JoinTimeout is how long the leader must have been silent before a mirror joins another mirror's
 	// round. Until then the mirror objects to the round. 200 ms by default.
 	JoinTimeout time.Duration
 	// RouteLossGrace is how long beats are ignored after the route to the leader is lost, because
-	// they may have been in flight already. It must exceed BeatInterval. 60 ms by default.
+	// those beats may already have been in flight. It must exceed BeatInterval. 60 ms by default.
 	RouteLossGrace time.Duration
 	// MinRound is the minimum time from the start of a round to a campaign. A dead leader's last
 	// entries may still arrive and change the positions. 5 ms by default.
@@ -65,8 +65,8 @@ type Timing struct {
 	// CampaignStagger is the delay between the campaigns of consecutive mirrors in the ranking. 150
 	// ms by default.
 	CampaignStagger time.Duration
-	// FenceTimeout is how long a round waits for fenced positions. They are needed if an ack quorum is
-	// below the majority. 5 s by default.
+	// FenceTimeout is how long a round waits for fenced positions, which come from mirrors that durably
+	// refuse the old leader. They are needed if an ack quorum is below the majority. 5 s by default.
 	FenceTimeout time.Duration
 	// DiskHang is how long the oldest write may wait for its fsync before a log counts
 	// as hanging. 250 ms by default.
@@ -74,8 +74,8 @@ type Timing struct {
 	// TransferTimeout is how long a transfer of leadership may take before another
 	// mirror is tried. 300 ms by default.
 	TransferTimeout time.Duration
-	// FencedMirrorTimeout is how long a leader tolerates a mirror that has fenced it out. The leader
-	// then transfers leadership, which raises the term past the fence. 1 s by default.
+	// FencedMirrorTimeout is how long a leader tolerates a mirror whose fence refuses the leader's term.
+	// The leader then transfers leadership, which raises the term past the fence. 1 s by default.
 	FencedMirrorTimeout time.Duration
 	// PreferredUptime is how long the preferred leader must have been alive and caught
 	// up before it is given leadership. 3 s by default.
@@ -86,8 +86,8 @@ type Timing struct {
 	BalanceCooldown time.Duration
 }
 
-// caughtUp is how many entries a mirror may lack and still be given leadership. raft
-// lets it catch up first, and refuses proposals meanwhile.
+// caughtUp is how many entries a mirror may lack and still be given leadership. raft lets the
+// mirror catch up before the transfer, and refuses proposals meanwhile.
 const caughtUp = 128
 
 // ErrConfig is returned by New for a Config that cannot work.

@@ -24,14 +24,14 @@
 //  1. A mirror opens a round when it has had no beat for 300 ms (LeaderTimeout), or when
 //     the backbone has lost the route to the leader. It makes raft forget the leader and
 //     sends its position to the others.
-//  2. A mirror that has missed the leader for 200 ms (JoinTimeout) joins the round, and
+//  2. A mirror that has not heard the leader for 200 ms (JoinTimeout) joins the round, and
 //     sends its position too. A mirror that still hears the leader objects. A round needs a
 //     majority, so a single cut-off mirror cannot depose the leader.
 //  3. Once every living peer has answered, or after 50 ms (GatherTimeout), each mirror
 //     ranks the positions. The best mirror campaigns at once, and retries until there is a leader.
 //     Each further mirror campaigns 150 ms later (CampaignStagger) than the one before it.
-//  4. The round ends when a leader of its term or a later one is known, or when the old
-//     leader is heard again.
+//  4. The round ends when the old leader is heard again, or when a leader is known whose term
+//     is at least the round's number.
 //
 // A round's number is the lowest term that the new leader can have. A mirror that learns
 // of a higher number adopts it.
@@ -39,8 +39,9 @@
 // # Useless changes
 //
 // A change of leader is useless if the former leader was only slow. Each such change doubles how
-// long the next leader may be silent (up to 900 ms) or missed (up to 3.2 s). The limits reset after
-// 30 s without a useless change. A lost route always counts at once.
+// long the next leader may be silent (up to 900 ms), or unreachable for some brokers (up to 3.2 s).
+// The limits reset after 30 s without a useless change. A lost route to the leader always opens a
+// round at once.
 //
 // # Quiescent groups
 //
@@ -57,24 +58,24 @@
 // brokers miss each broker (LocalState.Missed).
 //
 // A leader that has been missed for 200 ms (missedTime) transfers leadership to the least missed
-// mirror, if fewer brokers miss that mirror. Balancing transfers leadership back later, but not to a
-// broker that was missed within the cooldown. The cooldown doubles each time, so a flapping link
-// causes fewer and fewer transfers.
+// mirror, if fewer brokers miss that mirror than miss the leader. Balancing transfers leadership
+// back later, but not to a broker that was missed within the cooldown. The cooldown doubles each
+// time, so a flapping link causes fewer and fewer transfers.
 //
-// The alternative was to let the third broker campaign. But it knows only its own links: with two
-// links cut, brokers would depose one another in turn.
+// The alternative was to let the third broker campaign. But that broker knows only its own links: with
+// two links cut, brokers would depose one another in turn.
 //
 // # Ack quorums below a majority
 //
-// A message may be confirmed once n disks have it, 1 < n < majority. A majority may then
-// lack a confirmed message. The winner therefore needs the positions of N−n+1 of the N
-// members: any n members include one of them (Flexible Paxos: Howard, Malkhi and
+// A message may be confirmed once n disks have it, where 1 < n < majority. A majority may then
+// lack a confirmed message. The winner therefore needs the positions of N−n+1 of the N members,
+// because any n members include at least one member of that set (Flexible Paxos: Howard, Malkhi and
 // Spiegelman 2016, section 3).
 //
 // Such a position counts only when it is fenced: the mirror refuses leaders of terms below
 // the round's number (the action Fence) before it sends the position. Otherwise the old leader
 // could confirm messages with that mirror after the comparison. The fence has to survive a
-// restart for the same reason. It cannot be undone, so a mirror sets it only when a
+// restart for the same reason. A fence cannot be undone, so a mirror sets it only when a
 // majority agrees that the leader is lost. After 5 s (FenceTimeout) without enough fenced
 // positions, the best known mirror campaigns, and the promotion counts as unclean.
 //
@@ -83,7 +84,7 @@
 //
 // # Messages
 //
-// Integers are uvarints, strings a uvarint length and bytes. A datagram has one beat for
+// Integers are uvarints. A string is a uvarint length and the bytes. A datagram has one beat for
 // each group that its sender leads, or any number of messages.
 //
 //	beats:     1 | 'b' | n × { group | term | position term | position index }

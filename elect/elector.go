@@ -35,11 +35,11 @@ type LocalState struct {
 	// SmallestQuorum is the smallest ack quorum in use in the group, 0 if it is not
 	// known. If 1 < SmallestQuorum < majority, rounds wait for fenced positions.
 	SmallestQuorum int
-	// Missed maps a broker's name to the number of living brokers that can't reach it. It is nil if
-	// all links work. It may include brokers that don't vote, and must not be changed.
+	// Missed maps a broker's name to the number of living brokers that can't reach that broker. The map
+	// is nil if all links work. It may include brokers that don't vote, and must not be changed.
 	Missed map[string]int
-	// Mirrors is the leader's view of the other voters; some may be missing. The owner may
-	// reuse it after SetState returns.
+	// Mirrors is the leader's view of the other voters; some may be absent. The owner may reuse the
+	// slice after SetState returns.
 	Mirrors []Mirror
 }
 
@@ -55,8 +55,9 @@ type Mirror struct {
 // voter is this broker's view of a voter, possibly itself.
 type voter struct {
 	name string
-	// up is whether the backbone reaches the voter. stopping is whether the voter has begun to shut
-	// down since it came up. A stopping voter would hand over any leadership at once.
+	// The field "up" is true if the backbone reaches the voter. The field "stopping" is true if the
+	// voter has begun to shut down since it came up. A stopping voter would hand over any leadership
+	// at once.
 	up, stopping bool
 
 	// The voter's last reported position, and when it arrived. positionAt is zero if the position no
@@ -69,9 +70,9 @@ type voter struct {
 	// leaderAliveAt is when the voter last objected to a round.
 	leaderAliveAt time.Time
 
-	// Maintained on the leader only. activeAt is when the voter was last active. caughtUpSince is the
-	// time since which it has been alive and at most caughtUp entries behind, or zero. transferredAt
-	// is when it was last given leadership.
+	// These fields are maintained only on the leader. activeAt is when the voter was last active.
+	// caughtUpSince is the time since which the voter has been alive and at most caughtUp entries
+	// behind, or zero. transferredAt is when the voter was last given leadership.
 	match                                  uint64
 	activeAt, caughtUpSince, transferredAt time.Time
 	// missedSince is when other brokers began to miss (fail to reach) this living voter, or zero.
@@ -97,8 +98,8 @@ type Elector struct {
 	// self is this broker's index in voters, -1 for a learner.
 	self  int
 	local LocalState
-	// lastInput is when the last input came. Until staleUntil, after a pause, received
-	// positions are ignored: they may be old.
+	// lastInput is when the last input came. After a pause, received positions are ignored until the
+	// time staleUntil, because they may be old.
 	lastInput, staleUntil time.Time
 
 	leader  leader
@@ -247,7 +248,7 @@ func (e *Elector) step(now time.Time) {
 	}
 }
 
-// Receive handles a message from broker from.
+// Receive handles a message from the named broker.
 func (e *Elector) Receive(now time.Time, from string, m Message) {
 	e.noteInput(now)
 	v := e.voter(from)
@@ -309,20 +310,20 @@ func (e *Elector) Actions(dst []Action) []Action {
 	return dst
 }
 
-// Leads reports whether this broker leads the group and has heard of no leader of a higher term. A
-// leader that was paused may hear of its successor here before raft does. The broker may send
+// Leads reports whether this broker leads the group and has heard of no leader of a higher term. When
+// a leader was paused, its Elector may hear of the successor before raft does. The broker may send
 // beats, confirm and deliver only while Leads is true.
 func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name == e.config.Self }
 
 // RefusesBelow returns a term, or 0 for none. The owner must drop appends, heartbeats and snapshots
-// of lower terms. Once a majority agrees that the leader is lost, its messages only disturb the
-// election: each would end this broker's candidacy and change its position. Unlike a Fence, the
+// of lower terms. Once a majority agrees that the leader is lost, that leader's messages only disturb
+// the election: each would end this broker's candidacy and change its position. Unlike a Fence, the
 // refusal ends when the leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
 // DisablesElectionTimeout reports whether raft's ticks must not start elections. That is the case
 // if the group's smallest quorum needs fenced positions, because raft would elect a mirror without
-// comparing them.
+// comparing those positions.
 func (e *Elector) DisablesElectionTimeout() bool { return e.local.Role != Leader && e.needsFences() }
 
 func (e *Elector) voter(name string) *voter {

@@ -17,7 +17,8 @@ type lone struct {
 	local LocalState
 }
 
-// newLone returns mirror b2 of three, at position 1/100. b1 leads term 1.
+// newLone returns the elector of mirror b2 in a group of three brokers. Its last entry has term 1 and
+// index 100. b1 leads term 1.
 func newLone(t *testing.T) *lone {
 	t.Helper()
 	e, err := New(Config{Group: 7, Self: "b2", Voters: []string{"b1", "b2", "b3"}, Jitter: func() float64 { return 0 }, BalanceLimiter: new(BalanceLimiter)}, start)
@@ -45,7 +46,7 @@ func (l *lone) take() (kinds []ActionKind, sent []Message) {
 	return kinds, sent
 }
 
-// pass ticks for d and returns the actions, like take.
+// pass ticks the elector for the duration d. It returns the actions in the same form as lone.take.
 func (l *lone) pass(d time.Duration) (kinds []ActionKind, sent []Message) {
 	for end := l.now.Add(d); l.now.Before(end); {
 		l.now = l.now.Add(10 * millisecond)
@@ -123,7 +124,7 @@ func TestACampaignIsRepeatedUntilALeaderIsKnown(t *testing.T) {
 		campaigns += len(slices.DeleteFunc(kinds, func(k ActionKind) bool { return k != Campaign }))
 	}
 	if campaigns != 10 {
-		t.Errorf("%d campaigns in 500 ms, want 10", campaigns)
+		t.Errorf("the mirror campaigned %d times in 500 ms, want 10", campaigns)
 	}
 	l.local = LocalState{Term: 2, Leader: "b3", Last: l.local.Last}
 	l.SetState(l.now, l.local)
@@ -155,8 +156,8 @@ func TestACandidateWaitsForItsVotesUnlessTheyAreSplit(t *testing.T) {
 	}
 }
 
-// Regression test: on an overloaded machine, votes took longer than a candidacy, and a group had no
-// leader for 15 s.
+// Regression test: on an overloaded machine, votes arrived only after the candidate had started its
+// next campaign, and a group had no leader for 15 s.
 func TestACandidateWaitsLongerEachTimeForItsVotes(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")
@@ -255,7 +256,7 @@ func TestALearnerOnlyListens(t *testing.T) {
 	}
 }
 
-// led makes b2 the leader of term 2 with both mirrors caught up.
+// The method "led" makes b2 the leader of term 2, with both mirrors caught up.
 func (l *lone) led() {
 	l.local = LocalState{
 		Role: Leader, Term: 2, Leader: "b2", Last: entry.Position{Term: 2, Index: 200},
@@ -265,7 +266,8 @@ func (l *lone) led() {
 	l.take()
 }
 
-// lead ticks as the leader for up to d, and returns how long it took to transfer leadership.
+// lead ticks the elector as the leader for at most the duration d. It returns how long it took until
+// the elector transferred leadership.
 func (l *lone) lead(d time.Duration) (at time.Duration, transferred bool) {
 	began := l.now
 	for l.now.Sub(began) < d {
@@ -283,7 +285,7 @@ func TestLeadershipGoesToThePreferredBrokerAfterAWhile(t *testing.T) {
 	if at, ok := l.lead(time.Minute); !ok || at < 10*time.Second || at > 11*time.Second {
 		t.Errorf("transferred = %t after %v, want a transfer to the preferred broker after 10 to 11s", ok, at)
 	}
-	// The preferred broker did not take over. The retry must wait for the cooldown.
+	// The simulated preferred broker does not take over. The retry must wait for the cooldown.
 	if at, ok := l.lead(time.Minute); !ok || at < 9*time.Second {
 		t.Errorf("transferred = %t after %v, want a retry after at least 9s", ok, at)
 	}
@@ -394,7 +396,7 @@ func TestMirrorRecordsPromotionWithOrWithoutLeaderReport(t *testing.T) {
 			}
 		}
 		if len(promotions) != 1 || promotions[0].From != "b1" || promotions[0].To != "b3" || promotions[0].Clean == told || promotions[0].Reason != Gone {
-			t.Errorf("with report received = %t, the promotions are %+v; want one from b1 to b3 with reason Gone, unclean only if the report was received", told, promotions)
+			t.Errorf("with report received = %t, the promotions are %+v; want one promotion from b1 to b3 with reason Gone, which is unclean only if the report was received", told, promotions)
 		}
 	}
 }
@@ -449,7 +451,7 @@ func BenchmarkTickOfAMirror(b *testing.B) {
 }
 
 // Regression test: if the round was renumbered after the campaign, the winner reported only the
-// positions that it had received since, and called the promotion clean.
+// positions that it had received after the renumbering, and called the promotion clean.
 func TestPromotionReportsPositionsFromCampaignTime(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")

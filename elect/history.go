@@ -7,11 +7,11 @@ import "slices"
 type History struct {
 	kept  []Promotion // oldest first
 	bound int
-	// total and unclean count all promotions that were ever added.
+	// The fields "total" and "unclean" count all promotions that were ever added, not just the kept ones.
 	total, unclean uint64
 }
 
-// NewHistory makes a History that keeps up to bound promotions, and at least one.
+// NewHistory returns a History that keeps at most the given number of promotions, but at least one.
 func NewHistory(bound int) *History { return &History{bound: max(bound, 1)} }
 
 // Add adds p, and drops the oldest promotion if there are too many.

@@ -8,19 +8,19 @@ import (
 
 // leader is this broker's view of the group's leader.
 type leader struct {
-	// name is "" if no leader is known; previous is then the last known leader.
+	// name is "" if no leader is known. The field "previous" is then the last known leader.
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
 	// position and quiescent come from the leader's last beat.
 	position  entry.Position
 	quiescent bool
-	// since is when this broker learned of the leader.
+	// The field "since" is when this broker learned of the leader.
 	since time.Time
 	// heardAt is when the leader was last heard or, without a leader, when leadership was lost.
 	heardAt time.Time
-	// silentSince is heardAt, or the end of a later pause of this broker. Invariant:
-	// silentSince >= heardAt.
+	// silentSince equals heardAt, unless this broker was paused after that time. Then it is the end of
+	// the pause. Invariant: silentSince >= heardAt.
 	silentSince time.Time
 	// routeLostAt is when the backbone lost the route to the leader, or zero if the leader has been
 	// heard since.
@@ -29,7 +29,7 @@ type leader struct {
 	ordered bool
 }
 
-// Beat handles a beat from broker from.
+// Beat handles a beat from the named broker.
 func (e *Elector) Beat(now time.Time, from string, beat Beat) {
 	e.noteInput(now)
 	if e.voter(from) != nil && from != e.config.Self && beat.Group == e.config.Group {
@@ -69,8 +69,9 @@ func (e *Elector) isLeaderMissing(now time.Time, timeout time.Duration) bool {
 	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.toleratedSilence(now, timeout)
 }
 
-// toleratedSilence stretches a timeout after late beats and useless changes of leaders. The result
-// stays below raft's own election timeout, which would elect without comparing positions.
+// toleratedSilence stretches a timeout after late beats and useless changes of leader (see backoff).
+// The result stays below raft's own election timeout, at which raft would elect a leader without
+// comparing positions.
 func (e *Elector) toleratedSilence(now time.Time, timeout time.Duration) time.Duration {
 	return min(e.backoff.stretch(now, e.timeout.adapt(timeout)), timeoutFactor*timeout)
 }

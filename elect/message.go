@@ -15,9 +15,9 @@ type MessageKind uint8
 
 // The kinds of message between electors.
 const (
-	// LeaderMissing: the sender misses the leader, and its last entry is at Last.
+	// LeaderMissing: the sender does not hear the leader. The sender's last entry is at Last.
 	LeaderMissing MessageKind = iota + 1
-	// LeaderAlive: the sender hears leader Name of Term, and objects to the round.
+	// LeaderAlive: the sender hears the broker Name, which leads Term, and objects to the round.
 	LeaderAlive
 	// Transferring: the sender, leader of Term, transfers leadership to Name.
 	Transferring
@@ -47,7 +47,7 @@ type Message struct {
 	Campaigning bool
 	// Reason is set for Transferring and Elected.
 	Reason Reason
-	// Name is the leader that is alive, or the one that gets leadership.
+	// Name is the living leader in LeaderAlive, or the broker that gets leadership.
 	Name string
 	// Promotion is set for Elected, and nil otherwise. Its Group, Term and Reason are copied from the
 	// message; When is not sent.
@@ -68,7 +68,7 @@ const (
 // ErrMessage is returned for a malformed datagram.
 var ErrMessage = errors.New("elect: malformed datagram")
 
-// AppendMessage appends m to dst, a datagram that is empty or has messages already.
+// AppendMessage appends m to the datagram dst, which must be empty or already contain messages.
 //
 // REQUIRES: an Elected message has its Promotion.
 func AppendMessage(dst []byte, m Message) []byte {
@@ -114,7 +114,8 @@ func IsBeats(b []byte) bool {
 // ParseMessages calls fn with each message of a datagram. A message shares no memory
 // with b.
 //
-// Errors: ErrMessage; fn was called with the messages before the malformed one.
+// Errors: ErrMessage. In that case fn was already called with the messages that precede the
+// malformed one.
 func ParseMessages(b []byte, fn func(Message)) error {
 	r := varint.NewReader(b)
 	if v, kind := r.Byte(), r.Byte(); v != version || kind != kindMessages {

@@ -81,10 +81,10 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("%x was re-encoded as %x, then as %x (error %v), want a stable encoding", b, again, third, err)
 			}
 		} else if err != nil && !errors.Is(err, ErrMessage) {
-			t.Error(err)
+			t.Errorf("ParseMessages returned %v, want nil or ErrMessage", err)
 		}
 		if err := ParseBeats(b, func(Beat) {}); err != nil && !errors.Is(err, ErrMessage) {
-			t.Error(err)
+			t.Errorf("ParseBeats returned %v, want nil or ErrMessage", err)
 		}
 	})
 }

@@ -2,13 +2,14 @@ package elect
 
 import "time"
 
-// missedTime is how long other brokers must miss (fail to reach) a broker before the elector reacts.
+// missedTime is how long a broker must be missed by (be unreachable for) other brokers before the
+// elector reacts.
 // The delay is needed because a broker that has just started connects to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two brokers
-// may each hear that the other misses it. They would pass leadership back and forth until both have
-// fresh reports.
+// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two
+// brokers may each hear that the other cannot reach them. Without this minimum, they would pass
+// leadership back and forth until both have fresh reports.
 const minMissedTenure = 500 * time.Millisecond
 
 // updateMissed updates the voters from LocalState.Missed. It skips dead brokers: all peers miss a

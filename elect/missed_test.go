@@ -60,7 +60,7 @@ func TestPassOnChoosesBestConnectedBroker(t *testing.T) {
 	}
 }
 
-// Balancing waits after a link is back, because a lossy link is cut again and again.
+// Balancing waits for a while after a link recovers, because a lossy link is cut again and again.
 func TestBalancingSkipsRecentlyUnreachableBroker(t *testing.T) {
 	l := newLone(t)
 	l.led()

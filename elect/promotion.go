@@ -24,8 +24,8 @@ const (
 	Balanced
 	// Ordered: an operator requested the transfer.
 	Ordered
-	// Unstuck: one broker could not work with the leader, though others could. Either it could not
-	// reach the leader, or its mirror had fenced the leader out and needed a higher term.
+	// Unstuck: one broker could not work with the leader, though others could. Either that broker could
+	// not reach the leader, or its fence refused the leader's term, so a higher term was needed.
 	Unstuck
 	// Raft: raft's own election timeout, or an unknown reason.
 	Raft
@@ -47,17 +47,18 @@ func (r Reason) String() string {
 type MirrorPosition struct {
 	Broker   string
 	Position entry.Position
-	// Fenced is whether earlier leaders could no longer append after Position.
+	// Fenced is true if the mirror had a fence, so that earlier leaders could no longer append after
+	// Position.
 	Fenced bool
 	// Unfit is whether the mirror's log hung or its broker was being stopped.
 	Unfit bool
 }
 
-// Promotion is a change of a group's leader, as the new leader reports it, or as a
-// mirror saw it if that report got lost.
+// Promotion is a change of a group's leader. It is the new leader's report of the change or, if that
+// report got lost, a mirror's own observation.
 type Promotion struct {
 	Group entry.GroupID
-	// When is when this broker learned of the new leader.
+	// When is the time at which this broker learned of the new leader.
 	When time.Time
 	// From is the previous leader, "" if none was known; To is the new one.
 	From, To string
@@ -78,7 +79,8 @@ type Promotion struct {
 // before it records what it saw itself.
 const promotionWait = 200 * time.Millisecond
 
-// promoted records a change of leader, before e.leader changes, and returns its reason.
+// The method "promoted" records a change of leader and returns the reason for it. It must be called
+// before e.leader changes.
 func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 	if e.pendingPromotion != nil {
 		e.publishPending()
@@ -145,7 +147,7 @@ func (e *Elector) receivePromotion(now time.Time, from string, m Message) {
 	}
 }
 
-// publishPending ends the wait for a better report of a promotion.
+// publishPending stops waiting for a better report, and publishes the pending promotion as it is.
 func (e *Elector) publishPending() {
 	if p := *e.pendingPromotion; p.To == e.config.Self {
 		e.announce(p)
@@ -164,8 +166,8 @@ func (e *Elector) announce(p Promotion) {
 	}
 }
 
-// receiveTransfer handles the announcement of a transfer. It may come after the
-// transfer itself, and then completes the pending promotion.
+// receiveTransfer handles the announcement of a transfer. The announcement may arrive after the
+// transfer itself. In that case it supplies the reason for the pending promotion.
 func (e *Elector) receiveTransfer(now time.Time, m Message) {
 	e.transferring = announcedTransfer{to: m.Name, term: m.Term, reason: m.Reason, at: now}
 	if p := e.pendingPromotion; p != nil && p.To == m.Name && p.Term > m.Term && p.To == e.config.Self {

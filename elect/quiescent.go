@@ -41,7 +41,8 @@ func (e *Elector) LastBeat() (leader string, beat Beat, heard time.Time) {
 	return e.leader.name, beat, e.leader.silentSince
 }
 
-// Resume ends quiescence. heard is when the leader was last heard. Call it before any other input.
+// Resume ends quiescence. The argument "heard" is when the leader was last heard. Call Resume before
+// any other input.
 func (e *Elector) Resume(now, heard time.Time) {
 	e.lastInput = now
 	e.leader.heardAt, e.leader.silentSince = heard, heard

@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// quiet is the beat in which b1 reports that group 7 is quiescent at position 1/100.
+// quiet is the beat in which b1 reports that group 7 is quiescent. The last entry has term 1 and
+// index 100.
 var quiet = Beat{Group: 7, Term: 1, Position: entry.Position{Term: 1, Index: 100}, Quiescent: true}
 
 func TestBeatsOfQuiescentGroups(t *testing.T) {
@@ -121,7 +122,7 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 		want bool
 	}{{behind, false}, {quiet, true}} {
 		if l.Beat(l.now, "b1", c.beat); l.MayQuiesce(l.now) != c.want {
-			t.Errorf("mirror at %v, leader at %v: MayQuiesce() = %t, want %t", l.local.Last, c.beat.Position, !c.want, c.want)
+			t.Errorf("with the mirror at position %v and the leader at %v, MayQuiesce() = %t, want %t", l.local.Last, c.beat.Position, !c.want, c.want)
 		}
 	}
 	l.Receive(l.now, "b3", Message{Kind: Stopping, Group: 7})

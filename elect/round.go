@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// round is a time without a leader in which the mirrors compare positions.
+// round is a period without a leader, during which the mirrors compare their log positions.
 type round struct {
 	// number is the lowest term that the new leader can have, as far as this broker
 	// knows. It only grows.
@@ -13,7 +13,7 @@ type round struct {
 	opened time.Time
 	reason Reason
 
-	// sentAt is when this broker last sent its position, and message is a copy of it.
+	// sentAt is when this broker last sent its position. The field "message" is the message that it sent.
 	sentAt  time.Time
 	message Message
 	// rankedAt is when the current best broker took first place in a complete ranking, or zero.
@@ -37,8 +37,8 @@ type campaign struct {
 const (
 	// minResend is how soon a position is sent again after it changed.
 	minResend = time.Millisecond
-	// slowResendAfter is the age at which a round cuts its resend rate to a quarter. By then a
-	// majority is either unreachable or still hears the leader.
+	// slowResendAfter is the age at which a round cuts its resend rate to a quarter. If a round lasts
+	// that long, a majority is either unreachable or still hears the leader.
 	slowResendAfter = 2 * time.Second
 	// maxVoteDoublings bounds how often Timing.VoteTimeout doubles.
 	maxVoteDoublings = 3
@@ -61,7 +61,7 @@ func (e *Elector) openRound(now time.Time, number uint64) {
 }
 
 // receivePosition handles the position of another mirror. The position is kept even if this broker
-// still hears the leader, because the leader may be lost a moment later.
+// still hears the leader, because this broker may lose the leader a moment later.
 func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	if e.round != nil && v.round == m.Round && !v.positionAt.IsZero() {
 		e.timeout.observe(now.Sub(v.positionAt), e.config.Timing.LeaderTimeout)
@@ -107,8 +107,9 @@ func (e *Elector) renumber(number uint64) {
 	e.round.number, e.round.rankedAt, e.round.passedAt = number, time.Time{}, time.Time{}
 }
 
-// needsFences reports whether an ack quorum below the majority is in use, as far as
-// this broker or another in its round knows. The round then needs fenced positions.
+// needsFences reports whether an ack quorum below the majority is in use, as far as this broker or
+// another broker in its round knows. The round then needs fenced positions, which come from mirrors
+// that durably refuse the old leader.
 func (e *Elector) needsFences() bool {
 	if n := e.local.SmallestQuorum; 1 < n && n < e.majority() {
 		return true
@@ -124,7 +125,7 @@ func (e *Elector) needsFences() bool {
 func (e *Elector) fencesNeeded() int {
 	n := e.local.SmallestQuorum
 	if n <= 1 || n >= e.majority() {
-		n = 2 // Only another broker knows the quorum: assume the smallest.
+		n = 2 // Only another broker knows the quorum, so assume the smallest one that needs fences.
 	}
 	return len(e.voters) - n + 1
 }
@@ -200,12 +201,11 @@ func (e *Elector) decide(now time.Time) {
 	e.campaignIfDue(now, ranked, needsFences, clean)
 }
 
-// refuseOldLeader stops listening to the old leader once a majority agrees that it is
-// lost.
+// refuseOldLeader stops listening to the old leader once a majority agrees that the leader is lost.
 //
-// If the round needs fenced positions, the refusal is a permanent Fence. Otherwise it ends when the
-// round loses its majority. Its only purpose then is to protect the election from a leader that
-// still sends heartbeats and appends although its disk hangs.
+// If the round needs fenced positions, the refusal is a permanent Fence. Otherwise the refusal ends
+// when the round loses its majority. Such a temporary refusal only protects the election from a
+// leader that still sends heartbeats and appends although its disk hangs.
 func (e *Elector) refuseOldLeader(majority, needsFences bool) {
 	e.refusedBelow = e.fenceTerm
 	switch {
@@ -223,9 +223,9 @@ func (e *Elector) closeRound() {
 	e.round, e.refusedBelow = nil, e.fenceTerm
 }
 
-// renumberIfPassed renumbers a round that needs fences if raft's term has reached the round's
-// number without a leader. The campaign for that term has failed. The next campaign is for a higher
-// term, which the fences must cover.
+// renumberIfPassed renumbers a round that needs fences, if raft's term has reached the round's number
+// and there is still no leader. In that case the campaign for that term has failed. The next campaign
+// is for a higher term, and the fences must cover that term.
 func (e *Elector) renumberIfPassed(now time.Time) {
 	switch {
 	case !e.needsFences() || e.local.Term < e.round.number:
@@ -255,8 +255,8 @@ func (e *Elector) positionsGathered(now time.Time) bool {
 	return true
 }
 
-// rankedPositions ranks the mirrors in this round, best first: unfit ones last, then by
-// position, then by preference.
+// rankedPositions ranks the mirrors in this round, best first. Unfit mirrors come last. Apart from
+// that, mirrors are ordered by position, and then by their order in Config.Voters.
 func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 	ranked := make([]MirrorPosition, 0, len(e.voters))
 	for i := range e.voters {
@@ -280,7 +280,7 @@ func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 	return ranked
 }
 
-// fencedPositions returns the fenced entries of ranked, by position and then by preference. Unfit
+// fencedPositions returns the fenced entries of a ranking, by position and then by preference. Unfit
 // mirrors do not rank last here. An unfit mirror may have the only copy of a message that a quorum
 // below the majority confirmed, and skipping the mirror would lose the message.
 func fencedPositions(ranked []MirrorPosition) []MirrorPosition {
@@ -303,8 +303,9 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	}
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
-		// A stopping broker leaves the campaign to a fit mirror. If all are unfit, one leads anyway and
-		// transfers leadership when it can: stopping brokers need a leader until the end.
+		// A stopping broker leaves the campaign to a fit mirror. If all mirrors are unfit, one of them leads
+		// anyway and transfers leadership when it can, because stopping brokers need a leader until they
+		// have stopped.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),
 		now.Before(e.round.nextCampaign):

@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// leaderless runs until a node other than the given one leads. It returns the time taken and the
-// new leader.
+// leaderless runs the simulation until a node other than the given one leads. It returns the time
+// taken and the new leader.
 func (w *world) leaderless(gone *node) (time.Duration, *node) {
 	w.t.Helper()
 	began := w.now
@@ -40,7 +40,7 @@ func (w *world) others(but *node) []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == but || n.state != runs })
 }
 
-// steady runs for d and checks that l stays the leader.
+// steady runs the simulation for the duration d, and checks that node l stays the leader.
 func (w *world) steady(l *node, d time.Duration) {
 	w.t.Helper()
 	term := l.term
@@ -147,7 +147,7 @@ func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 			if deaf.elector.Status().Round == 0 {
 				t.Error("the cut-off mirror opened no round")
 			}
-			w.tell(deaf, l.name, false, 0) // its backbone also reports the leader as down
+			w.tell(deaf, l.name, false, 0) // The mirror's backbone now also reports the leader as down.
 			w.steady(l, 5*time.Second)
 			clear(w.cut)
 			w.steady(l, 5*time.Second)
@@ -279,7 +279,7 @@ func TestAQuorumBelowAMajorityWaitsForPositions(t *testing.T) {
 			w.step()
 		}
 		if l := w.leader(); l != held || w.now.Sub(began) > 700*millisecond || w.unclean > 0 {
-			w.fatalf("%s leads after %v, %d unclean promotions, want the best mirror within 700ms and no unclean promotion", l.name, w.now.Sub(began), w.unclean)
+			w.fatalf("%s leads after %v, with %d unclean promotions; want the best mirror within 700ms and no unclean promotion", l.name, w.now.Sub(began), w.unclean)
 		}
 	}
 }
@@ -328,7 +328,7 @@ func TestStoppingBrokerLeadsIfItHasTheOnlyCompleteLog(t *testing.T) {
 	clear(w.slow)
 	w.run(500 * millisecond)
 	if l := w.leader(); l == nil || l == held || w.unclean > 0 {
-		w.fatalf("%v leads, %d unclean promotions, want a leader that is not stopping and no unclean promotion", l, w.unclean)
+		w.fatalf("the leader is %v, with %d unclean promotions; want a leader that is not stopping and no unclean promotion", l, w.unclean)
 	}
 }
 
@@ -341,7 +341,7 @@ func TestFenceTimeoutSkipsUnelectableBestMirror(t *testing.T) {
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if l == held || took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
-		w.fatalf("%s leads after %v, %d unclean promotions, want an unmuted mirror after 5 to 6s and one unclean promotion", l.name, took, w.unclean)
+		w.fatalf("%s leads after %v, with %d unclean promotions; want an unmuted mirror after 5 to 6s and one unclean promotion", l.name, took, w.unclean)
 	}
 }
 

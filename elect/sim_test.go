@@ -18,7 +18,7 @@ var (
 // chaos is a world with random faults.
 type chaos struct {
 	*world
-	// back holds the time at which each dead, paused, hung or cut-off node recovers.
+	// The map "back" holds the time at which each dead, paused, hung or cut-off node recovers.
 	back map[*node]time.Time
 
 	promotions int

@@ -23,10 +23,10 @@ type announcedTransfer struct {
 // of leader.
 const transferReasonTTL = 2 * time.Second
 
-// HandOver begins a planned stop of this broker. If it leads the group, leadership goes
-// to the most caught-up living mirror, or to the next one if that fails. This broker
-// never campaigns again, and the others are told not to transfer leadership to it. The
-// owner keeps ticking until HandedOver is true, or until it has waited long enough.
+// HandOver begins a planned stop of this broker. If the broker leads the group, leadership goes to
+// the most caught-up living mirror, or to the next one if that fails. From then on, this broker
+// campaigns only as a last resort, and the others are told not to transfer leadership to it. The
+// owner keeps ticking until HandedOver is true, or until the owner has waited long enough.
 func (e *Elector) HandOver(now time.Time) {
 	e.stopping = true
 	e.step(now)
@@ -36,24 +36,24 @@ func (e *Elector) HandOver(now time.Time) {
 func (e *Elector) HandedOver() bool { return !e.Leads() }
 
 // HasSuccessors reports whether another voter is reachable and not stopping, and so could take
-// over. If not, a stop need not wait.
+// over. If there is none, a stopping broker need not wait for a handover.
 func (e *Elector) HasSuccessors() bool {
 	return slices.ContainsFunc(e.voters, func(v voter) bool {
 		return v.name != e.config.Self && v.up && !v.stopping
 	})
 }
 
-// TransferTo transfers leadership to broker name, for an operator. The group is then
-// not balanced until its leader changes for another reason.
+// TransferTo transfers leadership to the named broker, at an operator's request. Balancing is then
+// off for the group until its leader changes for another reason.
 //
-// Errors: ErrTransfer if this broker does not lead, or name cannot take over.
+// Errors: ErrTransfer if this broker does not lead, or the named broker cannot take over.
 func (e *Elector) TransferTo(now time.Time, name string) error {
 	return e.transferTo(now, name, Ordered)
 }
 
 // PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
-// or must stop leading. Of those that can take over, it picks the one that the most brokers reach;
-// ties go to the earlier name. Unlike TransferTo, it does not turn off balancing.
+// or must stop leading. Among the brokers that can take over, it picks the one that the most brokers
+// reach; ties go to the earlier name. Unlike TransferTo, it does not turn off balancing.
 func (e *Elector) PassOn(now time.Time, names []string) {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(e.local.Missed[a], e.local.Missed[b]) })
@@ -100,7 +100,8 @@ func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 }
 
 // actAsLeader performs a leader's periodic checks. It transfers leadership if this broker is
-// stopping, a mirror is stuck, or more brokers can reach another voter. Otherwise it balances.
+// stopping, if a mirror is stuck, or if more brokers can reach another voter than this broker.
+// In all other cases it checks whether a preferred broker should lead (see balance).
 func (e *Elector) actAsLeader(now time.Time) {
 	if !e.transferring.at.IsZero() && e.transferring.term == e.local.Term && now.Sub(e.transferring.at) < e.config.Timing.TransferTimeout {
 		return
@@ -126,9 +127,9 @@ func (e *Elector) actAsLeader(now time.Time) {
 	}
 }
 
-// successor returns the best mirror that can take over leadership, or nil. In order, it favours
-// mirrors that were not tried recently, are reached by the most brokers, are most caught up, and
-// come first in Config.Voters.
+// successor returns the best mirror that can take over leadership, or nil. Its criteria, in order of
+// priority, are that a mirror was not tried recently, is reached by the most brokers, is the most
+// caught up, and comes first in Config.Voters.
 func (e *Elector) successor(now time.Time) *voter {
 	var best *voter
 	for i := range e.voters {
@@ -162,9 +163,9 @@ func (v *voter) canTakeOver(now time.Time) bool {
 	return v.up && !v.stopping && now.Sub(v.activeAt) < activeLifetime
 }
 
-// hasStuckMirror reports whether a mirror has fenced this leader out for FencedMirrorTimeout. That
-// happens when the mirror stays in a round while the others hear the leader. A fence never ends, so
-// only a leader with a higher term frees the mirror.
+// hasStuckMirror reports whether a mirror's fence has refused this leader for FencedMirrorTimeout.
+// That happens when the mirror stays in a round while the others hear the leader. A fence never
+// ends, so only a leader with a higher term frees the mirror.
 func (e *Elector) hasStuckMirror(now time.Time) bool {
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -182,8 +183,8 @@ func (e *Elector) hasStuckMirror(now time.Time) bool {
 // which positions are sent.
 const fencedLifetime = time.Second
 
-// updateMirrors updates the voters from the leader's view. A voter that is absent from mirrors
-// keeps its match index and is not marked as active.
+// updateMirrors updates the voters from the leader's view. A voter that is absent from the given
+// list keeps its match index and is not marked as active.
 func (e *Elector) updateMirrors(now time.Time, mirrors []Mirror) {
 	for _, m := range mirrors {
 		if v := e.voter(m.Name); v != nil {

@@ -42,8 +42,8 @@ func (w *Watch) Add(heard time.Time, leader string, beat Beat) {
 	w.mu.groups[beat.Group] = &watched{leader: leader, beat: beat, heard: heard}
 }
 
-// Remove stops watching a group. It returns when the group's leader was last heard, or the time now
-// if this broker leads the group. The result known is false if this broker was paused.
+// Remove stops watching a group. It returns when the group's leader was last heard, or the current
+// time if this broker leads the group. The result "known" is false if this broker was paused.
 func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, known bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -32,10 +32,11 @@ type world struct {
 	now     time.Time
 	nodes   []*node
 	network []*packet // packets in flight, sorted by due time and then by send order
-	// cut marks the links that are cut, per direction. loss is the number of datagrams lost per 1000.
+	// The map "cut" marks the links that are cut, per direction. The field "loss" is the number of
+	// datagrams lost per 1000.
 	cut  map[[2]int]bool
 	loss int
-	// The vote messages of the mute node are dropped. Nodes in slow receive no entries.
+	// The vote messages of the node "mute" are dropped. The nodes in the map "slow" receive no entries.
 	mute  *node
 	slow  map[int]bool
 	delay [2]time.Duration // minimum and maximum network delay
@@ -73,7 +74,7 @@ var trace = flag.Bool("elect.trace", false, "log the events of each simulation")
 
 const millisecond = time.Millisecond
 
-// stopped says whether a node is running, paused or dead.
+// The type "stopped" says whether a node is running, paused or dead.
 type stopped uint8
 
 const (
@@ -97,12 +98,12 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// fenced is the requested fence term. kept is the fence term that is on disk.
+	// The field "fenced" is the requested fence term, and "kept" is the fence term that is on disk.
 	fenced, kept uint64
-	// handed is the last term in which the node transferred leadership.
+	// The field "handed" is the last term in which the node transferred leadership.
 	handed uint64
 	writes []write
-	// hung stops the disk from completing writes.
+	// While "hung" is true, the disk completes no writes.
 	hung bool
 	// offset spreads the nodes' ticks.
 	offset int
@@ -149,7 +150,8 @@ func seedRaft(t *testing.T, seed uint64) {
 	cryptorand.Reader = rand.NewChaCha8(key)
 }
 
-// newWorld returns a world of size brokers, b1 and up, with a fast network and ordinary disks.
+// newWorld returns a world with the given number of brokers, named b1, b2 and so on. It has a fast
+// network and ordinary disks.
 func newWorld(t *testing.T, seed uint64, size, quorum int) *world {
 	t.Helper()
 	seedRaft(t, seed)
@@ -231,7 +233,8 @@ func (w *world) start(n *node) {
 	}
 }
 
-// tell schedules a PeerUp or PeerDown for n after a random delay. The parameter within is its limit.
+// tell schedules a PeerUp or PeerDown for n after a random delay. The argument "within" is the
+// longest possible delay.
 func (w *world) tell(n *node, name string, up bool, within time.Duration) {
 	n.down = append(n.down, notice{w.now.Add(w.between([2]time.Duration{0, within})), name, up})
 }
@@ -435,8 +438,8 @@ func (w *world) propose(n *node) {
 	}
 }
 
-// advance handles raft's Ready. Messages go out while the disk works, unless they depend on the
-// write.
+// advance handles raft's Ready. Messages are sent while a write is still in progress, unless they
+// depend on that write.
 func (w *world) advance(n *node) {
 	for n.raft.HasReady() {
 		ready := n.raft.Ready()
@@ -487,8 +490,8 @@ func (w *world) write(n *node, m *raftpb.Message) {
 	n.writes = append(n.writes, write{due, w.now, m})
 }
 
-// durable completes a write. A fence (a write with only a term) is stored as the member's own term,
-// without a vote. After a restart the member then ignores lower terms.
+// The method "durable" completes a write. A fence (a write with only a term) is stored as the
+// member's own term, without a vote. After a restart the member then ignores lower terms.
 func (w *world) durable(n *node, m *raftpb.Message) {
 	w.check(n.disk.Append(m.GetEntries()))
 	state, _, _ := n.disk.InitialState()
@@ -591,8 +594,8 @@ func (w *world) do(n *node, a Action) {
 	}
 }
 
-// confirm records the entries that have reached the ack quorum in each leader's view. An entry must
-// be of the leader's own term, and it confirms all earlier entries too.
+// confirm records the entries that have reached the ack quorum in each leader's view. Only an entry
+// of the leader's own term counts. Such an entry also confirms all earlier entries.
 func (w *world) confirm() {
 	for _, n := range w.nodes {
 		if n.state != runs || n.role != raft.StateLeader || n.term < w.uncleanTerm {
@@ -631,7 +634,7 @@ func (n *node) proposal(index uint64) uint64 {
 			switch {
 			case e.GetIndex() == index:
 				found = []*raftpb.Entry{e}
-			case e.GetIndex() < index: // truncates the log before index
+			case e.GetIndex() < index: // This write truncates the log before the wanted index.
 				found = nil
 			}
 		}
@@ -671,7 +674,7 @@ func (w *world) checkBest(n *node, p Promotion) {
 	}
 	at := slices.IndexFunc(p.Positions, func(s MirrorPosition) bool { return s.Broker == n.name })
 	if best := p.Positions[0]; at < 0 || p.Positions[at].Position.Compare(best.Position) < 0 {
-		w.fatalf("%s was promoted though %s was better: %+v", n.name, best.Broker, p)
+		w.fatalf("%s was promoted although %s had a better position: %+v", n.name, best.Broker, p)
 	}
 }
 
@@ -686,7 +689,7 @@ func (w *world) leader() *node {
 	return best
 }
 
-// settle runs until one leader is known to every running node.
+// settle runs the simulation until every running node knows the same leader.
 func (w *world) settle() *node {
 	w.t.Helper()
 	for range 20_000 {
