@@ -17,9 +17,9 @@ import (
 // rawConnection writes raw frames, for sequences that no client library sends.
 type rawConnection struct {
 	net.Conn
-	// closed receives the broker's connection.close, or nil if the socket closes without one.
+	// The channel "closed" receives the broker's connection.close, or nil if the socket closes without one.
 	closed chan *wire.ConnectionClose
-	// deaf makes the connection stop reading once it is open.
+	// If deaf is true, the client stops reading once its channels are open.
 	deaf bool
 }
 
@@ -122,7 +122,7 @@ func unfinishedHeaders(ctx context.Context, b *broker) error {
 	return c.wasRefused(ctx)
 }
 
-// unreadReturns publishes unroutable mandatory messages, and reads none of the returns.
+// unreadReturns publishes unroutable mandatory messages, and reads none of the returned messages.
 func unreadReturns(ctx context.Context, b *broker) error {
 	message := wire.AppendPublish(nil, 1, nil, []byte("nowhere"), true)
 	message = wire.AppendContent(message, 1, 131072, (&wire.Properties{}).Append(nil), make([]byte, 100_000))
@@ -192,7 +192,8 @@ func publishWhole(ctx context.Context, b *broker) error {
 	return err
 }
 
-// wideTransaction publishes each message to 1,000 queues, in a transaction too large to commit.
+// wideTransaction publishes messages that each reach 1,000 queues, in a transaction that is too
+// large to commit.
 func wideTransaction(ctx context.Context, b *broker) error {
 	connection, channel, err := b.channel()
 	if err != nil {
@@ -213,7 +214,7 @@ func wideTransaction(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// wideExchange is a fanout to the queues that the test declares at its start.
+// wideExchange is a fanout exchange. It is bound to the queues that TestCases declares at its start.
 const wideExchange = "wide"
 
 // declareFanout binds a range of numbered queues to a fanout exchange.

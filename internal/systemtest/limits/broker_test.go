@@ -26,9 +26,9 @@ type broker struct {
 	amqp, http string
 	cage       *cage
 	command    *exec.Cmd
-	output     string // the path of a file
+	output     string // the path of the file that receives the broker's output
 	ended      chan struct{}
-	crowded    bool // all cases run at once
+	crowded    bool // true while all cases of TestCases run at once
 }
 
 // build makes the program once for all tests.
@@ -44,7 +44,7 @@ func build(t *testing.T) string {
 	return binary
 }
 
-// start starts a broker and waits until it is ready. The broker must survive the test.
+// start starts a broker and waits until it is ready. The test fails if the broker exits early.
 func start(t *testing.T, binary string, bytes int64, args ...string) *broker {
 	t.Helper()
 	return startWith(t, binary, bytes, 0, args...)
@@ -58,7 +58,7 @@ func startWith(t *testing.T, binary string, bytes int64, files int, args ...stri
 	return b
 }
 
-// launch starts a broker, which must survive the test.
+// launch starts a broker without waiting for it. The test fails if the broker exits early.
 func launch(t *testing.T, binary string, bytes int64, files int, name string, args ...string) *broker {
 	t.Helper()
 	addresses, err := freeport.Addresses(2)
@@ -86,7 +86,7 @@ func launch(t *testing.T, binary string, bytes int64, files int, name string, ar
 	}()
 	go func() {
 		if err := b.cage.watch(b.command.Process, b.ended); err != nil {
-			t.Error(err) // Safe: the test does not end before the broker does.
+			t.Error(err) // Calling t here is safe: the test does not end before the broker does.
 		}
 	}()
 	t.Cleanup(func() { b.stop(t) })
@@ -130,7 +130,7 @@ func (b *broker) tail() string {
 	return string(text[max(0, len(text)-4096):])
 }
 
-// lines counts the lines of the broker's output that contain a text.
+// lines counts how often a text occurs in the broker's output.
 func (b *broker) lines(with string) int {
 	text, _ := os.ReadFile(b.output)
 	return strings.Count(string(text), with)

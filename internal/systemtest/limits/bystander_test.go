@@ -34,7 +34,7 @@ func standBy(ctx context.Context, b *broker, name string) (*bystander, error) {
 	return standByQueue(ctx, b, name, true)
 }
 
-// standByQueue starts a bystander with a durable queue, or with an exclusive one in memory.
+// standByQueue starts a bystander. Its queue is either durable, or exclusive and in memory.
 func standByQueue(ctx context.Context, b *broker, name string, durable bool) (*bystander, error) {
 	publishing, publisher, err := b.channel()
 	if err != nil {
@@ -102,7 +102,8 @@ func (s *bystander) pass(ctx context.Context, publisher *amqp.Channel, deliverie
 	return nil
 }
 
-// since returns the number of messages and the longest gap since its last call.
+// since returns the number of messages and the longest gap between them, counted from the previous
+// call of this method.
 func (s *bystander) since() (passed int, longest time.Duration, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

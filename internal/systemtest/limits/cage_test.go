@@ -16,7 +16,7 @@ import (
 
 // cage is a control group that bounds the memory of the processes in it.
 type cage struct {
-	dir string // "" if control groups are unavailable; see watch
+	dir string // "" if control groups are unavailable; see cage.watch
 	// peak is the file that reports the peak memory use.
 	peak  string
 	bytes int64
@@ -44,8 +44,8 @@ func newCage(t *testing.T, bytes int64) *cage {
 	return &cage{bytes: bytes}
 }
 
-// command returns a command that starts inside the cage. files limits its open files; 0 inherits
-// this process's limit.
+// command returns a command that starts inside the cage. The argument "files" limits the command's
+// open files; with 0, the command inherits this process's limit.
 func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	enter := `exec "$@"`
 	if files > 0 {
@@ -68,7 +68,7 @@ func (c *cage) used(pid int) int64 {
 	return resident(pid, "VmHWM:") >> 20
 }
 
-// watch kills a process that exceeds its memory limit, if no control group enforces it.
+// watch kills a process that exceeds its memory limit, unless a control group enforces that limit.
 func (c *cage) watch(process *os.Process, ended <-chan struct{}) error {
 	if c.dir != "" {
 		<-ended

@@ -23,7 +23,7 @@ import (
 
 var play = flag.String("play", "", "short: all cases at once, for a few seconds; all: each case at full size, and the large deployments")
 
-// plays skips a test that -play does not select. A selected test that can't run fails.
+// plays skips the test unless the flag -play selects it. If a selected test can't run, it fails.
 func plays(t *testing.T, sizes ...string) {
 	t.Helper()
 	for _, size := range sizes {
@@ -42,8 +42,8 @@ func size(all, short int) int {
 	return short
 }
 
-// abuse is one way of overloading the broker. It returns an error if the broker does not refuse the
-// excess. Before returning, it cleans up anything that would disturb other cases.
+// abuse is one way of overloading the broker. It returns an error if the broker accepts the excessive
+// load. Before returning, it cleans up anything that would disturb other cases.
 type abuse func(ctx context.Context, b *broker) error
 
 var cases = []struct {
@@ -66,8 +66,9 @@ var cases = []struct {
 	{"clients that die while they are blocked", blockedDeaths},
 }
 
-// maxGap is the longest stall allowed for the bystander. It allows for a memory alarm that lasts
-// until the next garbage collection, and for a contended CPU.
+// maxGap is the longest stall allowed for the bystander, a well-behaved client that runs during the
+// abuse. The value allows for a contended CPU, and for a memory alarm that lasts until the next
+// garbage collection.
 const maxGap = 10 * time.Second
 
 // TestCases runs each case alone, and then all at once.
@@ -127,8 +128,8 @@ func TestCases(t *testing.T) {
 	})
 }
 
-// declareQueues declares n queues in parallel over several channels of one connection. It closes
-// the connection, which deletes the queues if they are exclusive.
+// declareQueues declares n queues in parallel over several channels of one connection. It then closes
+// the connection, so exclusive queues are deleted again.
 func declareQueues(b *broker, prefix string, n, channels int, exclusive bool) error {
 	connection, err := b.dial()
 	if err != nil {
@@ -316,7 +317,7 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 		err = errors.Join(err, fmt.Errorf("a valid login from another address took %v, want at most 5s", slowest))
 	}
 	if n := answered.Load(); n == 0 || n > int64(100+60*size(10, 2)) {
-		err = errors.Join(err, fmt.Errorf("%d guesses were answered, want some, at a limited rate", n))
+		err = errors.Join(err, fmt.Errorf("the broker answered %d password guesses, want at least one, and no more than its rate limit allows", n))
 	}
 	if lines := b.lines("login refused") - before; lines > 20 {
 		err = errors.Join(err, fmt.Errorf("%d log lines about refused logins, want at most 20", lines))
@@ -340,8 +341,8 @@ func consumersWithArguments(_ context.Context, b *broker) error {
 	})
 }
 
-// exclusiveQueues closes a connection that owns many exclusive queues. It may get fewer queues if
-// another case has filled the topology or the memory.
+// exclusiveQueues closes a connection that owns many exclusive queues. The broker may refuse some of
+// the queues if another case has filled the topology or the memory.
 func exclusiveQueues(_ context.Context, b *broker) error {
 	err := declareQueues(b, "exclusive", size(40_000, 1000), 50, true)
 	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Code == amqp.PreconditionFailed && b.crowded {

@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// unreadExchange is a fanout to the "metered" queues numbered firstUnread and higher. Only the last
-// queue's consumer reads its socket.
+// unreadExchange is a fanout exchange that is bound to the queues "metered<N>", from N = firstUnread
+// upwards. Only the last queue's consumer reads its socket.
 const unreadExchange, firstUnread = "unread", 100
 
 func unreadQueues() int { return size(201, 41) }
@@ -112,7 +112,7 @@ func manyRoutes(ctx context.Context, b *broker) error {
 	})
 }
 
-// memoryQueue keeps its messages in memory, and so can raise an alarm.
+// memoryQueue keeps its messages in memory, so filling it raises a memory alarm.
 const memoryQueue = "memory"
 
 func declareMemoryQueue(b *broker) error {
@@ -125,8 +125,8 @@ func declareMemoryQueue(b *broker) error {
 	return err
 }
 
-// blockedDeaths runs clients without heartbeats that hold messages, publish during an alarm, and
-// die.
+// blockedDeaths runs clients that don't use heartbeats. Each client holds an unacked message, is
+// blocked when it publishes during an alarm, and then dies.
 func blockedDeaths(ctx context.Context, b *broker) (err error) {
 	const clients, queue = 50, "metered2"
 	connection, channel, err := b.channel()
@@ -215,7 +215,7 @@ func publishConfirmed(ctx context.Context, b *broker, queue string, n int) error
 	return nil
 }
 
-// raiseAlarm fills the memory until publishers are blocked. The caller must purge the queue.
+// raiseAlarm fills memoryQueue until publishers are blocked. The caller must purge that queue.
 func raiseAlarm(ctx context.Context, b *broker) error {
 	var socket net.Conn
 	connection, err := amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Dial: func(network, address string) (_ net.Conn, err error) {
@@ -227,7 +227,7 @@ func raiseAlarm(ctx context.Context, b *broker) error {
 	}
 	var filling sync.WaitGroup
 	defer filling.Wait()
-	defer socket.Close() // The library's Close waits for a publish that the broker doesn't read.
+	defer socket.Close() // Not connection.Close, which would wait for a publish that the broker doesn't read.
 	channel, err := connection.Channel()
 	if err != nil {
 		return err
@@ -253,7 +253,7 @@ func hasReady(channel *amqp.Channel, queue string, n int) (bool, error) {
 	return q.Messages == n, err
 }
 
-// await polls until ask returns true, for up to maxGap.
+// await polls until the function "ask" returns true, for at most maxGap.
 func await(ctx context.Context, ask func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < maxGap; {
 		if ok, err := ask(); ok || err != nil {

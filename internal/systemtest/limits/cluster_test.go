@@ -72,7 +72,7 @@ func TestLargeTransactions(t *testing.T) {
 	}
 }
 
-// startCluster starts brokers of 1 GiB each.
+// startCluster starts n brokers with 1 GiB of memory each.
 func startCluster(t *testing.T, binary string, n int) []*broker {
 	t.Helper()
 	addresses, err := freeport.Addresses(n)

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// large lists workloads of the size of real deployments. The broker must serve them in full.
+// large lists workloads that are as large as real deployments. The broker must refuse nothing in them.
 var large = []struct {
 	name string
 	make func(ctx context.Context, b *broker, closing *closers) error
@@ -24,7 +24,7 @@ var large = []struct {
 	{"20,000 consumers on a connection", manyConsumers},
 }
 
-// closers are connections that stay open until the end.
+// closers holds connections that stay open until the end of a case.
 type closers struct {
 	mu   sync.Mutex
 	list []*amqp.Connection
@@ -68,7 +68,8 @@ func TestLarge(t *testing.T) {
 	}
 }
 
-// each calls do n times, spread over the given number of connections and channels per connection.
+// each calls the function "do" n times. It spreads the calls over the given number of connections,
+// with the given number of channels on each.
 func each(b *broker, closing *closers, n, connections, channels int, do func(ch *amqp.Channel, i int) error) error {
 	return inParallel(connections, func(c int) error {
 		connection, err := b.dial()

@@ -10,7 +10,8 @@ import (
 )
 
 // TestMessagesBeyondMemory sets a size limit of 128 MiB on a broker with 512 MiB of memory. The
-// broker refuses such messages, and survives many publishers of the largest size that it accepts.
+// broker lowers the limit to fit its memory, and so refuses messages of 128 MiB. It must survive when
+// many clients publish messages of the largest size that it accepts.
 func TestMessagesBeyondMemory(t *testing.T) {
 	plays(t, "short", "all")
 	binary := build(t)

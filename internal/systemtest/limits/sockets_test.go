@@ -7,8 +7,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestSilentSockets opens enough silent sockets to exhaust the broker's file limit. The log must
-// still be able to open files, and other clients must be able to connect.
+// TestSilentSockets opens so many sockets that they could exhaust the broker's file limit, and sends
+// nothing on them. The broker's log must still be able to open files, and other clients must be able
+// to connect.
 func TestSilentSockets(t *testing.T) {
 	plays(t, "short", "all")
 	b := startWith(t, build(t), 1<<30, 120)

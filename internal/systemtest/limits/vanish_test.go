@@ -70,9 +70,9 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 		defer s.end()
 		bystanders = append(bystanders, s)
 	}
-	wait(t, 2*time.Second) // The broker writes the last deliveries.
+	wait(t, 2*time.Second) // Let the broker write the last deliveries.
 	for _, s := range bystanders {
-		_, _, _ = s.since() // The next call returns any error again.
+		_, _, _ = s.since() // Reset the statistics. Any error is returned again by the next call.
 	}
 	began, cpu := time.Now(), b.cpuTime()
 	for _, c := range clients {
@@ -97,7 +97,7 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 		len(clients), took.Round(time.Millisecond), b.cpuTime()-cpu, gap.Round(time.Millisecond))
 }
 
-// connect opens the connections. Closing one of them resets it.
+// connect opens the clients' connections. Closing such a connection sends a TCP reset.
 func (c vanishCase) connect(t *testing.T, b *broker) []*rawConnection {
 	const atOnce = 50
 	clients := make([]*rawConnection, *vanishingClients)
@@ -107,7 +107,7 @@ func (c vanishCase) connect(t *testing.T, b *broker) []*rawConnection {
 			if q.Queue == "" {
 				q.Queue = fmt.Sprint("own", i)
 			}
-			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // Sent twice: the second basic.qos waits for basic.consume.
+			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // It is sent twice: the broker answers the second one only after basic.consume.
 			client, err := rawThat(b, 2, true, &q, &wire.QueueBind{Queue: q.Queue, Exchange: "amq.fanout"}, qos, &wire.BasicConsume{Queue: q.Queue}, qos)
 			if err != nil {
 				return err
@@ -142,8 +142,8 @@ func (c vanishCase) publish(t *testing.T, b *broker) error {
 	return errors.Join(err, channel.TxCommit(), connection.Close())
 }
 
-// hasConnections reports whether the broker lists at most n connections. A stalled broker
-// may not answer.
+// hasConnections reports whether the broker lists at most n connections. It returns false if the
+// broker is stalled and does not answer.
 func (b *broker) hasConnections(t *testing.T, n int) bool {
 	var overview struct {
 		Totals struct{ Connections int } `json:"object_totals"`

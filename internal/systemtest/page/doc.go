@@ -1,3 +1,3 @@
-// Package page tests the operators' page. The run script tests it in a real browser, and the Go
-// test measures its speed.
+// Package page tests the operators' web page. The script named "run" tests the page in a real browser,
+// and the Go test measures the page's speed.
 package page

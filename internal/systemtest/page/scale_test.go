@@ -24,12 +24,12 @@ var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	queues, connections = 50_000, 5_000
-	// watched is how long the broker's CPU time is measured, with the page and without.
+	// watched is how long the broker's CPU time is measured, once with the page open and once without.
 	watched = time.Minute
 )
 
-// TestMeasureThePage measures the speed of the operators' page with many queues and connections,
-// and its CPU cost to the broker.
+// TestMeasureThePage measures the speed of the operators' page with many queues and connections. It
+// also measures how much of the broker's CPU time the open page costs.
 func TestMeasureThePage(t *testing.T) {
 	if *binary == "" {
 		t.Skip("skipped: run it with make page-scale")

@@ -22,7 +22,7 @@ type Pod struct {
 	// Args are the arguments after the program's name. Env holds the variables, as NAME=VALUE.
 	Args, Env []string
 	// User and Group are the ids that the pod runs as. Data is the only directory that the pod can
-	// write to; the group's permissions allow that.
+	// write to; the pod gets that access through Group.
 	User, Group int
 	Data        string
 	// Service is part of each pod's DNS name: NAME.SERVICE.NAMESPACE.svc.cluster.local.
@@ -67,7 +67,7 @@ type variable struct {
 	} `yaml:"valueFrom"`
 }
 
-// Read returns the pods of the StatefulSet in a file. secrets is keyed by NAME/KEY.
+// Read returns the pods of the StatefulSet in a file. The map "secrets" is keyed by NAME/KEY.
 func Read(path, namespace string, secrets map[string]string) ([]Pod, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -149,7 +149,7 @@ func (p *Pod) start(c container, sources map[string]string) error {
 var reference = regexp.MustCompile(`\$\$|\$\([-._a-zA-Z0-9]+\)`)
 
 // expand replaces $(NAME) with its value and $$ with $. Kubernetes leaves an unknown name
-// unchanged; expand returns an error, since that is always a mistake.
+// unchanged, but expand returns an error, since an unknown name is always a mistake.
 func expand(text string, known map[string]string) (string, error) {
 	var err error
 	text = reference.ReplaceAllStringFunc(text, func(found string) string {

@@ -12,7 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// fakeTest is a test binary. It prints a text and fails in the runs that a shell pattern matches.
+// fakeTest is a template for a test binary. If the number of the current run matches a shell
+// pattern, the binary prints a text and fails.
 const fakeTest = `#!/bin/sh
 echo >>"$RUNS"
 case $(wc -l <"$RUNS") in %s) echo '%s'; exit 1; esac
@@ -45,7 +46,7 @@ func TestOnlyAnUnsteadyTestPassesAfterAFailure(t *testing.T) {
 			if err := os.WriteFile(binary, fmt.Appendf(nil, fakeTest, c.failsIn, c.prints), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			// Only the first run gets RUNS: the later ones must inherit its environment.
+			// The variable RUNS is set only for the first run: the later runs must inherit that run's environment.
 			const steps = `RUNS=$1/runs $0 first "$1" "$2" && rm "$2" && $0 again "$1"`
 			out, err := exec.CommandContext(t.Context(), "sh", "-c", steps, "../../../.ci/recheck", dir, binary).CombinedOutput()
 			runs, _ := os.ReadFile(filepath.Join(dir, "runs"))

@@ -1,7 +1,7 @@
-"""celery and kombu (Debian python3-celery) against the broker at AMQP_URL.
+"""Tests celery and kombu (Debian python3-celery) against the broker at AMQP_URL.
 
-Run without arguments it starts a worker from this same file, calls tasks on
-it and stops it. Then it uses kombu for features that celery doesn't use: nack, get
+When it is run without arguments, the script starts a worker from this same file, calls tasks on
+the worker and stops it. Then the script uses kombu for features that celery doesn't use: nack, get
 and returns.
 """
 
@@ -65,7 +65,7 @@ def primitives():
         queue.declare()
         producer = kombu.Producer(channel, exchange)
         producer.publish({"number": 0}, routing_key="key", delivery_mode=2)
-        # Get, nack with and without requeue.
+        # Get a message and requeue it; then get it again and reject it.
         first = queue.get()
         assert first.payload == {"number": 0}
         first.requeue()
@@ -83,7 +83,7 @@ def primitives():
 
 
 def get(queue):
-    """A get may overtake the requeue before it: RabbitMQ's quorum queues do that."""
+    """Polls for a message, because on RabbitMQ's quorum queues a get may overtake an earlier requeue."""
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:
         message = queue.get()

@@ -1,7 +1,7 @@
-"""celery (Debian python3-celery) over three brokers of ./mirrormq, one of which is killed.
+"""Tests celery (Debian python3-celery) with three brokers of ./mirrormq, one of which is killed.
 
 The worker and the application are connected to the broker that dies. Their reply, event
-and control queues are in its memory.
+and control queues are in that broker's memory.
 """
 
 import os
@@ -17,8 +17,8 @@ import urllib.request
 import celery
 
 NAME = "smoke-celery-failover"
-# The seconds that a call may take after the kill. Calls that waited for the dead broker's queues
-# took 9 to 30 seconds.
+# How many seconds a call may take after the kill. For comparison, calls that waited for the dead
+# broker's queues took 9 to 30 seconds.
 PATIENCE = 5
 
 app = celery.Celery("celery_failover", broker=os.environ.get("FAILOVER_URLS"), backend="rpc://")
@@ -71,13 +71,13 @@ def await_ready(port):
 
 
 def call(i):
-    """Calls a task, and again if the connection is lost: celery leaves that to the application."""
+    """Calls a task, and retries if the connection is lost: celery leaves retries to the application."""
     while True:
         try:
             assert add.delay(i, i).get(timeout=60) == 2 * i
             return
         except OSError:
-            app.backend.result_consumer.on_after_fork()  # It connects anew.
+            app.backend.result_consumer.on_after_fork()  # This makes the result consumer reconnect.
 
 
 def play(brokers):

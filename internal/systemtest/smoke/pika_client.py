@@ -1,4 +1,4 @@
-"""pika (Debian python3-pika) against the broker at AMQP_URL."""
+"""Tests pika (Debian python3-pika) against the broker at AMQP_URL."""
 
 import os
 
@@ -19,7 +19,7 @@ def declare(channel):
 def publish(channel):
     channel.confirm_delivery()
     for i in range(COUNT):
-        # Raises when the broker nacks or returns.
+        # This raises an exception if the broker nacks or returns the message.
         channel.basic_publish(
             EXCHANGE, "key", f"message {i}".encode(),
             pika.BasicProperties(delivery_mode=2, headers={"number": i}, correlation_id=str(i)),
@@ -34,7 +34,7 @@ def get(channel):
 
 
 def consume_and_nack(channel):
-    """Messages 1 to 9: the first is requeued once, the second dropped."""
+    """Consumes messages 1 to 9. Message 1 is requeued once, and message 2 is dropped."""
     channel.basic_qos(prefetch_count=3)
     seen = []
     for method, _, body in channel.consume(QUEUE, inactivity_timeout=20):

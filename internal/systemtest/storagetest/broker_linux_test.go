@@ -27,12 +27,12 @@ const (
 
 type broker struct {
 	command *exec.Cmd
-	output  *bytes.Buffer // read it only after exited is closed
+	output  *bytes.Buffer // read it only after the channel "exited" is closed
 	url     string
 	exited  chan struct{}
 }
 
-// built is the directory of the program that all tests start.
+// built is the directory that holds the broker binary for all tests.
 var built string
 
 func TestMain(m *testing.M) {
@@ -141,8 +141,8 @@ func (l *ledger) count() int {
 	return len(l.mu.confirmed)
 }
 
-// publish publishes n messages of up to size bytes, a window at a time, or until the
-// connection breaks.
+// publish publishes n messages of up to size bytes, and waits for confirms after each batch. It
+// stops early if the connection breaks.
 func (l *ledger) publish(url string, n, size int) error {
 	connection, err := amqp.Dial(url)
 	if err != nil {
@@ -187,7 +187,7 @@ func (l *ledger) publish(url string, n, size int) error {
 	return nil
 }
 
-// missing consumes the whole queue, and returns how many confirmed messages it lacks.
+// missing consumes the whole queue, and returns how many confirmed messages were not in the queue.
 func (l *ledger) missing(url string) (int, error) {
 	connection, err := amqp.Dial(url)
 	if err != nil {

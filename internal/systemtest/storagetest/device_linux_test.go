@@ -21,8 +21,8 @@ const (
 	roomBytes = 144 << 20
 	// deviceBytes is the device size that the file system sees.
 	deviceBytes = 128 << 20
-	// The first metadataBytes of the device are allocated up front. A file system that can't write
-	// its journal fails permanently, which is a different fault.
+	// The first metadataBytes of the device are allocated up front, so that the file system can always
+	// write its journal. Otherwise it would fail permanently, which is not the fault under test.
 	metadataBytes = 10 << 20
 )
 
@@ -90,8 +90,8 @@ func mountImage(t *testing.T, image, at string) {
 	unmountAtEnd(t, at)
 }
 
-// unmountAtEnd unmounts a directory when the test ends, even if this process crashes. A shell does
-// so when its standard input closes.
+// unmountAtEnd unmounts a directory when the test ends, even if this process crashes. For that it
+// starts a shell, which unmounts the directory when the shell's standard input closes.
 func unmountAtEnd(t *testing.T, dir string) {
 	t.Helper()
 	guard := exec.Command("sh", "-c", `read -r _; umount --lazy "$0"`, dir)
@@ -101,7 +101,7 @@ func unmountAtEnd(t *testing.T, dir string) {
 		err = guard.Start()
 	}
 	if err != nil {
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // The first error matters more.
+		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // If this fails too, err is the error to report.
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -150,7 +150,7 @@ func fill(path string, leave int64) error {
 	}
 }
 
-// copyTo makes a sparse copy of the device. It excludes data that is only in the page cache.
+// copyTo makes a sparse copy of the device. The copy lacks data that is only in the page cache.
 func (d *device) copyTo(path string) error {
 	from, err := os.Open(d.image)
 	if err != nil {

@@ -1,13 +1,14 @@
-// Package storagetest makes a real broker's disk fail while clients publish. It compares the
-// broker's claims with the content of the device, not of the page cache. There are two faults:
+// Package storagetest makes a real broker's disk fail while clients publish. It checks that the data
+// which the broker reports as durable is on the device, not only in the page cache. There are two
+// faults:
 //   - The device is full but its file system does not know. Writes succeed, fsyncs fail, and the
 //     cache still shows the lost data.
 //   - The file system is full, so writes fail partway.
 //
 // The test then frees space and restarts the broker, sometimes after a failed start. It publishes
 // more messages, pauses the broker, and copies the device. The copy must have every record that the
-// log counts as durable, and a broker started on it must have every confirmed message.
+// log counts as durable, and a broker that starts on the copy must have every confirmed message.
 //
-// The package has only tests, which mount file systems as root on Linux: `make storage`. If they
-// can't run they are skipped, or fail with CI=true.
+// The package has only tests, which mount file systems as root on Linux: `make storage`. If the
+// tests can't run, they are skipped; with CI=true they fail instead.
 package storagetest

@@ -19,7 +19,8 @@ var (
 	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 picks a random seed")
 )
 
-// publishers is the number of concurrent publishers, so that one fsync covers several.
+// publishers is the number of concurrent publishers. With several, one fsync covers publishes from
+// more than one client.
 const publishers = 3
 
 func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
@@ -60,7 +61,8 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 			}
 			kept := filepath.Join(d.dir, "data", "log", "wal", "spare-release")
 			await(t, func() bool { _, err := os.Stat(kept); return err == nil })
-			// Pause the broker, or fill would also take the reserve that the broker frees.
+			// Pause the broker. Otherwise it would free its reserved disk space during the call of fill,
+			// and the ballast file would take that space too.
 			if err := errors.Join(b.pause(), fill(filepath.Join(d.dir, "ballast"), 0), b.resume()); err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +95,8 @@ func await(t *testing.T, so func() bool) {
 	}
 }
 
-// play repeatedly exhausts the free space with a file at the path that ballast returns.
+// play runs rounds in which a file takes all the free space. The function "ballast" returns that
+// file's path.
 func play(t *testing.T, binary string, ballast func(*device) string) {
 	random := rand.New(rand.NewPCG(*seed, 1))
 	d, l := newDevice(t), &ledger{}
@@ -202,7 +205,7 @@ func records(t *testing.T, dir string) map[log.RecordInfo]bool {
 	return all
 }
 
-// durable returns the records before the last synced record.
+// durable returns the records that precede the log's last record of the kind "synced".
 func durable(t *testing.T, dir string) []log.RecordInfo {
 	var all []log.RecordInfo
 	synced := 0

@@ -15,8 +15,8 @@ import (
 )
 
 // A backup that is read slowly holds all messages that were queued when it began, even if they are
-// consumed and the log is compacted meanwhile. Afterwards the disk space is freed. The backup is
-// restored into a cluster of another size.
+// consumed and the log is compacted meanwhile. Their disk space is freed after the backup. The test
+// then restores the backup into a cluster of another size.
 func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")

@@ -36,7 +36,7 @@ type Broker struct {
 	user     string
 	password string
 	timeline *Timeline
-	// unexpected is called if the process exits unexpectedly.
+	// The function "unexpected" is called if the process exits unexpectedly.
 	unexpected func(*Broker, error)
 
 	mu struct {
@@ -136,7 +136,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 	}
 }
 
-// expectEnd allows the process to exit by itself. The returned channel is closed when it has.
+// expectEnd allows the process to exit by itself. The returned channel is closed once it has exited.
 func (b *Broker) expectEnd() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -188,8 +188,7 @@ func (b *Broker) terminate(ctx context.Context) error {
 	}
 }
 
-// pause sends SIGSTOP and waits until the process has stopped. If paused is false, it sends
-// SIGCONT.
+// pause(true) sends SIGSTOP and waits until the process has stopped. pause(false) sends SIGCONT.
 func (b *Broker) pause(paused bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -207,7 +206,8 @@ func (b *Broker) pause(paused bool) error {
 	return p.command.Process.Signal(resumeSignal)
 }
 
-// get sends a GET to the broker's HTTP API, and decodes the response if into is not nil.
+// get sends a GET to the broker's HTTP API. If the function "into" is not nil, get passes the
+// response body to it.
 func (b *Broker) get(ctx context.Context, path string, into func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// catchUpTime is the timeout for a mirror to catch up. It is not a product guarantee, just more
-// than a loaded machine needs.
+// catchUpTime is the timeout for a mirror to catch up. It is not a product guarantee; it is just
+// longer than a catch-up takes on a busy machine.
 const catchUpTime = 10 * time.Minute
 
 // absence is a run in which a mirror is down while messages flow.
@@ -46,7 +46,8 @@ func newAbsence(t *testing.T, args ...string) *absence {
 	return a
 }
 
-// flood starts clients on the brokers that stay up.
+// flood starts a flood, which is a heavy load of publishers and consumers. The publishers connect to
+// the brokers that stay up.
 func (a *absence) flood(queue string, size int, messages uint64, consumers ...*Broker) *Flood {
 	a.t.Helper()
 	f, err := a.cluster.StartFlood(FloodConfig{
@@ -84,7 +85,7 @@ type window struct {
 	phase               string
 	confirmed, consumed float64 // per second
 	lag                 uint64  // entries that the mirror lacks at the end of the window
-	// cores is the CPU that brokers and clients used. Other processes may have competed for it.
+	// cores is the CPU use of brokers and clients, in cores. Other processes may have competed for the CPU.
 	cores float64
 }
 
@@ -204,8 +205,8 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag returns the mirror's status if a.leader still leads. On a busy machine another broker may
-// lead briefly.
+// lag asks a.leader for the mirror's status. The result "leads" is false if that fails, because on a
+// busy machine another broker may lead briefly.
 func (a *absence) lag() (m Mirror, leads bool) {
 	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)
 	return m, err == nil
@@ -265,7 +266,7 @@ func (a *absence) inherit(size int, messages uint64) {
 
 // TestMeasureCatchUp keeps a mirror down while -catchup messages of 1 KiB are published and
 // consumed. It prints how long the catch-up takes, and the other brokers' throughput before, during
-// and after it. Only lost or duplicated messages fail the test, not timings.
+// and after it. The test fails on lost or duplicated messages, but never because of its timings.
 func TestMeasureCatchUp(t *testing.T) {
 	if *catchUp == 0 {
 		t.Skip("skipped: measures with -catchup N")

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestRandomFaults injects a series of random faults. Most hit one broker and leave a majority;
-// some hit two brokers or all.
+// TestRandomFaults injects a series of random faults. Most faults hit one broker and leave a
+// majority running; some hit two brokers or all of them.
 func TestRandomFaults(t *testing.T) {
 	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*copies, *brokers)))
 	until := time.Now().Add(*chaos)
@@ -57,7 +57,7 @@ func (r *run) two() {
 	first, second := r.cluster.Brokers[order[0]], r.cluster.Brokers[order[1]]
 	f, g := faults[r.random.IntN(len(faults))], faults[r.random.IntN(len(faults))]
 	if g.Name == f.Name {
-		g = Killed // Healing one cut would also heal the wire between the two brokers.
+		g = Killed // With two network cuts, healing one would also heal the link between the two brokers.
 	}
 	r.must(f.Strike(ctx, r.cluster, first))
 	r.wait(r.between(0, time.Second))

@@ -19,7 +19,7 @@ const (
 	// connection and receives late frames.
 	clientHeartbeat = 2 * time.Minute
 	prefetch        = 100
-	// A consumer delays up to heldBack acks, for at most ackPause, so that it always holds messages.
+	// A consumer delays up to heldBack acks, for at most ackPause, so that it always has unacked messages.
 	heldBack = 8
 	ackPause = 20 * time.Millisecond
 )
@@ -32,7 +32,7 @@ type client struct {
 	queue  string
 	meter  *meter
 	random *rand.Rand
-	// refused is the last reason why the queue could not be declared.
+	// "refused" is the most recent reason why the queue could not be declared.
 	refused string
 }
 
@@ -83,7 +83,7 @@ type publisher struct {
 	client
 	number int
 	rate   int // messages a second
-	// quiet is closed to stop publishing. The publisher then only waits for confirms.
+	// Closing the channel "quiet" stops the publishing. The publisher then only waits for confirms.
 	quiet <-chan struct{}
 }
 
@@ -168,7 +168,7 @@ func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, r
 	}
 }
 
-// consumer acks half of its deliveries at once and the rest a little later.
+// consumer acks half of its deliveries immediately, and the rest a little later.
 type consumer struct{ client }
 
 func (c *consumer) session(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {

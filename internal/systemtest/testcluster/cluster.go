@@ -29,10 +29,10 @@ type Config struct {
 	Dir     string // holds all files that the brokers write
 	Brokers int
 	Args    []string // added to each broker's command line
-	// Alone starts one standalone broker. Others can join it after POST /api/cluster/open.
+	// If Alone is set, one standalone broker starts. Others can join it after POST /api/cluster/open.
 	Alone bool
-	// Direct connects the brokers without wires. Their traffic bypasses this process, and Cut has no
-	// effect.
+	// Direct connects the brokers without wires, the proxies in this process that normally carry their
+	// traffic. Cut then has no effect.
 	Direct bool
 	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
 	// wires.
@@ -168,8 +168,8 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove permanently removes b from the cluster, and waits until b's process has exited. The
-// parameter asked is the broker that gets the request. b's clients then have no broker.
+// Remove permanently removes b from the cluster, and waits until b's process has exited. The request
+// goes to the broker "asked". b's clients then have no broker.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -277,8 +277,8 @@ func (c *Cluster) Resume(b *Broker) error {
 	return b.pause(false)
 }
 
-// Cut sets the modes of the wires between b and all other brokers. The mode out applies to bytes
-// from b, and the mode in to bytes sent to b.
+// Cut sets the modes of the wires between b and all other brokers. The mode "out" applies to bytes
+// that b sends, and the mode "in" applies to bytes that are sent to b.
 func (c *Cluster) Cut(b *Broker, out, in Mode) {
 	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
@@ -359,7 +359,7 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 }
 
 // Leader waits until a queue's group has a leader, and returns it. If several brokers claim to
-// lead, the highest term wins. The brokers listed in the parameter without are not asked.
+// lead, it returns the one with the highest term. It does not ask the brokers listed in "without".
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

@@ -50,10 +50,11 @@ func TestAByteOfTheTailFlips(t *testing.T) {
 	r.judge()
 }
 
-// Damage in a segment that startup does not read is detected when the message is read for delivery.
-// The broker exits instead of delivering it, and the other brokers deliver their copy.
+// If a message is damaged in a segment that the broker does not read at startup, the broker detects
+// that when it reads the message for delivery. It exits instead of delivering the message, and the
+// other brokers deliver their copy.
 func TestAByteOfAWaitingMessageFlips(t *testing.T) {
-	const count, size = 600, 16 << 10 // more than a segment of the log holds
+	const count, size = 600, 16 << 10 // Together the messages exceed one segment of the log.
 	r := start(t, 3, quorum("majority"))
 	b := r.mirror()
 	other := r.cluster.Mirrors(b)[0]
@@ -105,8 +106,8 @@ func numbered(count, size int) [][]byte {
 	return bodies
 }
 
-// take consumes a queue and marks each acked message in got, until all are marked or the connection
-// ends. Each body must match the published one.
+// take consumes a queue and sets got[i] when it acks message i. It stops when all messages are acked
+// or the connection ends. Each body must match the published one.
 func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 	r.t.Helper()
 	r.must(s.Qos(10, 0, false))
@@ -163,7 +164,7 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	p := b.mu.process
 	b.mu.Unlock()
 	p.expect()
-	ctx, cancel := context.WithTimeout(ctx, drainTime) // Compaction also finds the damage, but later.
+	ctx, cancel := context.WithTimeout(ctx, drainTime) // Don't wait longer: later, compaction would find the damage too.
 	defer cancel()
 	select {
 	case <-p.done:

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// A broker that can't write steps down, logs the reason and exits. The others keep running.
+// A broker that can't write to its disk steps down, logs the reason and exits. The others keep running.
 func TestADiskIsFull(t *testing.T) {
 	dir := directory(t)
 	mountMemory(t, dir, 3)
@@ -81,8 +81,8 @@ func TestADiskIsNearlyFull(t *testing.T) {
 	r.judge()
 }
 
-// A leader whose disk hangs looks healthy: its process runs and its connections work. It must still
-// be replaced, and must not confirm anything when its writes finally complete.
+// A leader whose disk hangs looks healthy: its process runs and its connections work. It must be
+// replaced anyway, and must not confirm anything when its writes finally complete.
 func TestADiskHangs(t *testing.T) {
 	for _, of := range []string{"majority", "leader"}[:times(1, 2)] {
 		t.Run(of, func(t *testing.T) {
@@ -168,7 +168,7 @@ func (r *run) slow(volumes []*volume) Fault {
 	}
 }
 
-// stutter repeatedly freezes and thaws a volume until stop is closed.
+// stutter repeatedly freezes and thaws a volume until the channel "stop" is closed.
 func (r *run) stutter(v *volume, stop <-chan struct{}) error {
 	for {
 		select {
@@ -177,7 +177,7 @@ func (r *run) stutter(v *volume, stop <-chan struct{}) error {
 		default:
 		}
 		err := v.freeze()
-		_ = base.Sleep(r.ctx, slowFor) // Thaw even if the test has ended.
+		_ = base.Sleep(r.ctx, slowFor) // Ignore the error: the volume must be thawed even if the test has ended.
 		if err = errors.Join(err, v.thaw()); err != nil {
 			return err
 		}

@@ -23,6 +23,6 @@
 //   - -catchup prints how a mirror that catches up affects clients (make catchup);
 //   - -joins adds brokers under load (make members).
 //
-// A Flood is an alternative to a Load. Its clients run at full speed, never reconnect, and detect
-// lost and duplicated messages themselves.
+// A Flood is an alternative to a Load. A Flood's clients run at full speed, never reconnect, and
+// detect lost and duplicated messages without a Ledger.
 package testcluster

@@ -16,7 +16,7 @@ import (
 )
 
 // recoverTime bounds how long clients may stall before a test gives up. It is not a product
-// guarantee, just far more than a loaded machine needs.
+// guarantee; it is just far longer than recovery takes on a busy machine.
 const recoverTime = 60 * time.Second
 
 // Fault is a failure of one broker, together with its repair.
@@ -27,7 +27,7 @@ type Fault struct {
 	Mend   func(context.Context, *Cluster, *Broker) error
 }
 
-// The faults that a Cluster knows.
+// These are the predefined faults.
 var (
 	Killed = Fault{
 		"killed",
@@ -53,7 +53,7 @@ var (
 	Deaf    = cut("deaf", Passes, Silent)
 )
 
-// Nothing is a fault without effect, the baseline for measuring stalls.
+// Nothing is a fault without effect. It provides the baseline for measuring stalls.
 var Nothing = Fault{
 	"left alone",
 	func(context.Context, *Cluster, *Broker) error { return nil },
@@ -76,20 +76,20 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 		return err
 	}
 	defer f.Close()
-	// Remove the log's preallocated space, which would let the broker continue.
+	// Remove the log's preallocated space. Otherwise the broker could go on writing into it.
 	if err := errors.Join(b.pause(true), cutRoom(b)); err != nil {
 		return err
 	}
 	for block := make([]byte, 64<<10); ; {
 		if _, err := f.Write(block); err != nil {
-			break // The loop below also takes any space that compaction frees.
+			break // The disk is full. If compaction frees space, the loop below fills that too.
 		}
 	}
 	if err := b.pause(false); err != nil {
 		return err
 	}
-	// The broker may block publishers before its disk is completely full. Force writes, or it would
-	// never fail.
+	// The broker may block publishers before its disk is completely full, and would then never fail.
+	// So force it to write.
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	go keepWriting(writing, c.Mirrors(b)[0])
@@ -101,7 +101,7 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 		case <-ctx.Done():
 			return fmt.Errorf("testcluster: %s keeps running with its disk full", b.Name)
 		case <-time.After(poll):
-			for err = nil; err == nil; { // Take the reserve that the log frees.
+			for err = nil; err == nil; { // Fill the reserved space too, once the log has freed it.
 				_, err = f.Write(make([]byte, 4<<10))
 			}
 		}
@@ -129,8 +129,8 @@ func keepWriting(ctx context.Context, through *Broker) {
 	}
 }
 
-// cutRoom truncates the preallocated zeros of a paused broker's newest segment. It keeps one page
-// of them, since the last record may end in zeros.
+// cutRoom truncates the preallocated zeros of a paused broker's newest log segment. It keeps one
+// page of zeros, since the last record may end in zeros.
 func cutRoom(b *Broker) error {
 	segments, err := filepath.Glob(filepath.Join(b.Data, "log", "wal", "[0-9]*"))
 	if err != nil || len(segments) == 0 {

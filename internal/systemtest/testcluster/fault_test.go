@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A leader that is cut off confirms nothing after this time.
+// confirmsCease is how long a leader may still send confirms after it is cut off.
 const confirmsCease = 2 * time.Second
 
 func TestALeaderIsKilled(t *testing.T) {
@@ -100,12 +100,12 @@ func TestTheOneMirrorWithAllMessagesIsPromoted(t *testing.T) {
 		seen += r.promoted(Killed, r.leader(), time.Second)
 	}
 	if r.judge(); seen == 0 {
-		t.Fatal("no leader was killed while it led: the test tested nothing")
+		t.Fatal("no broker was still the leader when it was killed, so no promotion was checked; want at least one")
 	}
 }
 
 // promoted injects a fault that deposes a leader, and checks that each successor had the highest
-// position among the healthy brokers. It returns the number of promotions checked.
+// log position among the healthy brokers. It returns the number of promotions that it checked.
 func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	r.t.Helper()
 	living := r.cluster.Mirrors(leader)
@@ -149,7 +149,7 @@ func onlyLong(t *testing.T) {
 	}
 }
 
-// times returns the number of repetitions: full with -long, else short.
+// times returns the number of repetitions: the argument "full" with -long, otherwise "short".
 func times(short, full int) int {
 	if *long {
 		return full
@@ -166,8 +166,8 @@ func choose(n int, faults []Fault) []Fault {
 }
 
 // With the ack quorum "leader", one copy is enough for a confirm. But a leader that can't reach a
-// majority must stop confirming, since another broker may lead by then. Its earlier confirms may be
-// lost, so this test does not consult the ledger.
+// majority must stop confirming, since another broker may lead by then. Messages that the old leader
+// confirmed before it stopped may be lost, so this test does not run the ledger's checks.
 func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {
 	for _, f := range choose(1, []Fault{CutOff, Unheard, Mute, Deaf}) {
 		t.Run(f.Name, func(t *testing.T) {

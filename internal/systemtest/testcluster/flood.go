@@ -18,9 +18,9 @@ import (
 type FloodConfig struct {
 	Queue     string
 	Arguments amqp.Table
-	// Publishers and Consumers list the brokers that each get one such client.
+	// Each broker in Publishers gets one publisher, and each broker in Consumers gets one consumer.
 	Publishers, Consumers []*Broker
-	Window                int // unconfirmed messages of each publisher, and the consumers' prefetch
+	Window                int // each publisher's limit of unconfirmed messages, and each consumer's prefetch
 	Size                  int // body size in bytes
 	// First is the id of the first publisher, as written in its messages. Floods that share a queue
 	// need distinct ids.
@@ -137,7 +137,7 @@ func (f *Flood) take(d driver.Delivery) {
 	f.mu.consumed++
 }
 
-// fail keeps the first error that ends a client.
+// fail records an error that ended a client. Only the first such error is kept.
 func (f *Flood) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -233,13 +233,13 @@ func (f *Flood) Consumed() uint64 {
 	return f.mu.consumed
 }
 
-// Wait waits until each publisher has FloodConfig.Messages confirms, or a client fails.
+// Wait waits until each publisher has received FloodConfig.Messages confirms, or a client fails.
 func (f *Flood) Wait(ctx context.Context) error {
 	return f.await(ctx, func() bool { return f.Confirmed() == f.config.Messages*uint64(len(f.publishers)) })
 }
 
-// Stop stops the publishers and waits until all their messages are confirmed and, if there are
-// consumers, consumed. It returns an error for missing or duplicated messages.
+// Stop stops the publishers and waits until all their messages are confirmed. If there are consumers,
+// it also waits until the messages are consumed. It returns an error for missing or duplicated messages.
 func (f *Flood) Stop(ctx context.Context) error {
 	for _, p := range f.publishers {
 		p.mu.Lock()

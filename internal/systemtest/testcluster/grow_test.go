@@ -18,9 +18,10 @@ const growRate = 200
 
 var grows = flag.Int("grows", 0, "how often to grow one broker to five and replace brokers; 0 skips the test")
 
-// A standalone broker grows into a cluster of three, spreads its queues, and grows to five. New
-// brokers replace the first two. Each queue goes to five copies and back to three. Finally all
-// brokers restart in turn. Each phase also kills one broker, and clients run throughout.
+// A standalone broker grows into a cluster of three, spreads its queues, and grows to five brokers.
+// New brokers replace the first two. The number of copies of each queue rises to five and returns to
+// three. Finally all brokers restart in turn. In each phase the test also kills one broker. Clients
+// run throughout.
 func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 	if *grows == 0 {
 		t.Skip("skipped: runs with -grows N (make members)")
@@ -114,7 +115,7 @@ func (g *growing) running() (all []*Broker) {
 	return all
 }
 
-// asked returns a running broker other than the given ones.
+// asked returns a broker to send a request to: one that runs and is not among the given brokers.
 func (g *growing) asked(but ...*Broker) *Broker {
 	g.t.Helper()
 	for _, b := range g.running() {

@@ -106,7 +106,7 @@ func startIn(t *testing.T, dir string, brokers int, arguments amqp.Table, args .
 // startBrokers starts brokers without clients.
 func startBrokers(t *testing.T, dir string, brokers int, args ...string) *run {
 	t.Helper()
-	args = append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...) // Every broker can lead.
+	args = append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...) // Every broker has a copy, so any of them can lead.
 	return startConfig(t, Config{Dir: dir, Brokers: brokers, Args: args})
 }
 
@@ -141,7 +141,7 @@ func (r *run) fail(err error) {
 	for _, b := range r.cluster.Brokers {
 		r.t.Logf("the last output of %s:\n%s", b.Name, b.Tail(3000))
 	}
-	// The error comes last, since logs are often truncated to their end.
+	// The error comes last, because often only the end of a log is shown.
 	r.t.Fatalf("%s\n%s\n%v", strings.Join(r.cluster.Ledger.SoFar(), "\n"), r.cluster.Timeline, err)
 }
 
@@ -171,7 +171,7 @@ func (r *run) play(f Fault, victim *Broker, lasts time.Duration) Outcome {
 	if err != nil {
 		r.fail(err)
 	}
-	r.t.Logf("%s %s: %v; during its recovery: %v; its own last confirm came at %+d ms",
+	r.t.Logf("%s was %s; stalls during the fault: %v; during the recovery: %v; that broker's last confirm came at %+d ms",
 		victim.Name, f.Name, o.During, o.Mending, o.LastConfirm.Milliseconds())
 	return o
 }
@@ -200,7 +200,7 @@ func (r *run) judge() Counts {
 		r.fail(fmt.Errorf("%s", strings.Join(problems, "\n")))
 	}
 	if counts.Confirmed == 0 || counts.Delivered == 0 {
-		r.t.Fatal("nothing was confirmed or delivered: the test tested nothing")
+		r.t.Fatal("no message was confirmed, or none was delivered; want both, or the test proves nothing")
 	}
 	return counts
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// Regression test: a leader that had lost all peers requeued the messages that their clients held.
-// Those entries were committed when the links came back, so clients of healthy brokers got their
-// messages twice. The in-memory queues of healthy brokers were deleted too.
+// Regression test: a leader that had lost all its peers requeued the messages that the peers' clients
+// held. The requeue entries were committed when the links came back, so clients of healthy brokers got
+// their messages twice. The same bug deleted the in-memory queues of healthy brokers.
 func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 	const queue, messages = "held", 10
 	r := startBrokers(t, directory(t), 3)

@@ -27,8 +27,8 @@ func hostAddresses(hosts []Host) (addresses []string) {
 	return addresses
 }
 
-// Move assigns the broker to another host from the next Launch on. Its clients dial from that host
-// immediately.
+// Move assigns the broker to another host. The broker's process runs there after the next Launch,
+// but its clients dial from the new host immediately.
 func (b *Broker) Move(to Host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -57,7 +57,7 @@ func (b *Broker) Dial(config amqp.Config) (*amqp.Connection, error) {
 		defer cancel()
 		connection, err := b.dial(ctx, network, address)
 		if err == nil {
-			err = connection.SetDeadline(time.Now().Add(dialTime)) // The library clears it after the handshake.
+			err = connection.SetDeadline(time.Now().Add(dialTime)) // The AMQP library clears the deadline after the handshake.
 		}
 		return connection, err
 	}

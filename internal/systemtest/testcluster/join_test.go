@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// joinGroups is the number of queue groups that the brokers share. Each has one active queue and
-	// one queue with a backlog.
+	// joinGroups is the number of queue groups that the brokers share. Each group has one queue with
+	// clients and one queue with a backlog.
 	joinGroups = 5
 	joinCopies = 3
 	// joinRate is the total publish rate, per second, on the first three brokers.
@@ -25,7 +25,7 @@ const (
 	// longestPublish is the extra latency allowed for a publish while brokers join and copies of
 	// groups move. It is added to a measured baseline, so that a busy machine does not fail the test.
 	longestPublish = time.Second
-	// lookPause is the interval for polling the cluster's status, which costs the brokers time.
+	// lookPause is the interval for polling the cluster's status. Each poll costs the brokers CPU time.
 	lookPause = 100 * time.Millisecond
 )
 
@@ -116,7 +116,7 @@ func startJoining(t *testing.T) *joining {
 		})
 	}
 	if len(groups) != joinGroups {
-		j.fail(fmt.Errorf("the queues are in the groups %v, want every group used", groups))
+		j.fail(fmt.Errorf("the numbers of queues by group are %v, want queues in every group", groups))
 	}
 	for _, queue := range j.waiting {
 		f, err := j.cluster.StartFlood(FloodConfig{
@@ -208,7 +208,7 @@ func state(cluster httpapi.Cluster, b *Broker) string {
 }
 
 // moves waits until a broker is receiving a copy of a queue group, and returns that group's leader.
-// It returns nil if the cluster is balanced first.
+// It returns nil if the cluster becomes balanced before such a move is seen.
 func (j *joining) moves(to *Broker) (leader *Broker) {
 	j.t.Helper()
 	j.until("a copy moves to the new broker, or the cluster is balanced", func() bool {

@@ -23,13 +23,13 @@ import (
 var joinTimes = flag.Bool("join-times", false, "measure how long a broker takes to join, and what that costs clients")
 
 const (
-	// joinTime is the timeout for a join or a start. It is not a product guarantee, just more than a
-	// loaded machine needs.
+	// joinTime is the timeout for a join or a start. It is not a product guarantee; it is just longer
+	// than either takes on a busy machine.
 	joinTime = 20 * time.Minute
 	// beforeJoin is how long throughput is measured before a broker joins.
 	beforeJoin = 10 * time.Second
-	// diskEach and memoryEach are a broker's overhead per queued message, in bytes. A disk also holds
-	// each body twice during compaction.
+	// diskEach and memoryEach are a broker's overhead per queued message, in bytes. In addition, the
+	// disk holds two copies of each body during compaction.
 	diskEach, memoryEach = 200, 300
 	// spareRoom is the disk space and memory allowed for everything else, in bytes.
 	spareRoom = 4 << 30
@@ -43,7 +43,8 @@ type backlog struct {
 
 func (b backlog) String() string { return fmt.Sprintf("%d of %d bytes", b.messages, b.size) }
 
-// awaitRoom skips a measurement for which the machine has too little disk or memory: four brokers run on it.
+// awaitRoom skips a measurement if the machine has too little disk space or memory for four brokers
+// with this backlog.
 func (b backlog) awaitRoom(t *testing.T, dir string) {
 	t.Helper()
 	free, err := machine.FreeDisk(dir)
@@ -57,10 +58,10 @@ func (b backlog) awaitRoom(t *testing.T, dir string) {
 	}
 }
 
-// TestMeasureJoining prints how long a fourth broker takes to get its share. It compares the other
-// brokers' throughput during the join with their throughput beside an idle fourth process. It then
-// prints the startup time and memory of a broker with the whole backlog. Only lost or duplicated
-// messages fail the test, not timings.
+// TestMeasureJoining prints how long a fourth broker takes to get its share of the groups. It compares
+// the other brokers' throughput during the join with a baseline, which is measured while an idle
+// standalone broker runs on the same machine. It then prints the startup time and memory of a broker
+// with the whole backlog. The test fails on lost or duplicated messages, but never because of timings.
 func TestMeasureJoining(t *testing.T) {
 	if !*joinTimes {
 		t.Skip("skipped: measures with -join-times (make joining)")
@@ -73,7 +74,7 @@ func TestMeasureJoining(t *testing.T) {
 			r.fill(b)
 			took, idle, meanwhile := r.measureJoin()
 			start, memory := r.measureStart(r.cluster.Brokers[0])
-			t.Logf("backlog %v: the join took %.1f s; %.0f messages/s during the join, %.0f %% of the %.0f beside an idle process; a broker starts in %.1f s, and needs %s",
+			t.Logf("backlog %v: the join took %.1f s; throughput during the join was %.0f messages/s, which is %.0f %% of the baseline of %.0f; a broker starts in %.1f s, and needs %s of memory",
 				b, took.Seconds(), meanwhile, 100*meanwhile/idle, idle, start.Seconds(), bytesize.Format(memory))
 		})
 	}

@@ -20,11 +20,11 @@ func (m message) String() string {
 	return fmt.Sprintf("message %d of publisher %d", m.seq, m.publisher+1)
 }
 
-// bodyHead is the part of a body that names the message.
+// bodyHead is the size of the prefix of a body that identifies the message.
 const bodyHead = 8
 
 // encode returns the message's body. All bytes derive from the message's identity, so that decode
-// detects a mixed-up body.
+// detects a body that contains bytes of another message.
 func (m message) encode(size int) []byte {
 	body := make([]byte, max(size, bodyHead))
 	binary.BigEndian.PutUint32(body, uint32(m.publisher))
@@ -65,7 +65,7 @@ const (
 	nacked
 )
 
-// interval is a period in which a broker was unhealthy. until is 0 while it lasts.
+// interval is a period in which a broker was unhealthy. The field "until" is 0 until the period ends.
 type interval struct{ from, until time.Duration }
 
 // link is one connection of a client to a broker.
@@ -84,12 +84,12 @@ type Ledger struct {
 		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
 		faults  [][]interval // by broker; the last element is for links between healthy brokers
-		// resumed is the time at which each broker resumed, if its last fault was a pause; else 0.
+		// For each broker, "resumed" is the time at which it resumed if its last fault was a pause, else 0.
 		resumed  []time.Duration
 		counts   Counts
 		problems []string
-		// suspected describes the first cases of Counts.Suspected. They are problems unless handsOver
-		// is set.
+		// "suspected" describes the first few deliveries that Counts.Suspected counts. They are reported
+		// as problems unless handsOver is set.
 		suspected []string
 		handsOver bool
 	}
@@ -103,12 +103,12 @@ type Counts struct {
 	Returned int
 	// Flagged counts deliveries with the redelivered flag.
 	Flagged int
-	// Unflagged counts repeated or out-of-order deliveries that lacked the flag because the broker
-	// that first delivered them died. AMQP allows this.
+	// Unflagged counts repeated or out-of-order deliveries without the redelivered flag. They lack the
+	// flag because the broker that first delivered the message died. AMQP allows this.
 	Unflagged int
 
-	// Suspected counts first deliveries that had the flag although all brokers were healthy. A
-	// leadership transfer causes this for messages in flight to one of several consumers.
+	// Suspected counts first deliveries that had the redelivered flag although all brokers were healthy.
+	// A leadership transfer causes this for messages in flight, if the queue has several consumers.
 	Suspected int
 
 	// Late counts old deliveries that reached a client of a recovered broker after another client had
@@ -290,9 +290,9 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 		to.last[m.publisher] = m.seq
 	case l.allWell(millis(r.published)):
 		l.mu.counts.Reordered++
-		l.problem("%v came to b%d after message %d", m, to.broker+1, to.last[m.publisher])
+		l.problem("%v came to b%d after that publisher's message %d, want publish order", m, to.broker+1, to.last[m.publisher])
 	default:
-		// The message may have been sent to a client whose broker failed before it arrived.
+		// The message may have been sent earlier to a client whose broker failed before the message arrived.
 		if l.well(to.broker, now) {
 			l.mu.counts.Unflagged++
 		}
@@ -304,19 +304,19 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 // again checks a repeated delivery. REQUIRES: mu held.
 func (l *Ledger) again(m message, r *record, to *link, connection int32, redelivered bool) {
 	had, since := l.mu.links[r.to], millis(r.delivered)
-	// A client of a paused broker may receive an old delivery late. So the receiving broker must have
-	// been healthy ever since the publish.
+	// A client of a paused broker may receive an old delivery late. So this delivery counts as a
+	// duplicate only if the receiving broker has also been healthy ever since the publish.
 	if l.well(had.broker, since) && l.well(to.broker, millis(r.published)) {
 		l.mu.counts.Doubled++
 		l.problem("%v came to b%d (connection %d, redelivered %t), but b%d (connection %d) has held it since %.3f (published %.3f) and is healthy",
 			m, to.broker+1, connection, redelivered, had.broker+1, r.to, since.Seconds(), millis(r.published).Seconds())
 		return
 	}
-	// Clients are not paused, so they have read everything that their broker sent before its pause.
-	// After resuming, the broker must not send messages that other clients got meanwhile.
+	// Only brokers are paused, not clients. So a client has read everything that its broker sent before
+	// the pause. After resuming, the broker must not send messages that other clients got meanwhile.
 	if went := l.mu.resumed[to.broker]; went > since && l.well(had.broker, since) {
 		l.mu.counts.Doubled++
-		l.problem("%v came to b%d (connection %d, redelivered %t), which resumed at %.3f, but b%d (connection %d) has held it since %.3f and is healthy",
+		l.problem("%v came to b%d (connection %d, redelivered %t) after that broker resumed at %.3f, but b%d (connection %d) has held the message since %.3f and is healthy",
 			m, to.broker+1, connection, redelivered, went.Seconds(), had.broker+1, r.to, since.Seconds())
 		return
 	}

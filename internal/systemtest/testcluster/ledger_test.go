@@ -19,7 +19,7 @@ func TestLedgerDetectsViolations(t *testing.T) {
 	cases := []struct {
 		name string
 		play func(*Ledger)
-		want Counts // only the violations and Returned
+		want Counts // Only the counts of violations and the field Returned are compared.
 	}{
 		{"every message is confirmed and delivered once", func(l *Ledger) {
 			for _, m := range publish(l, 3) {

@@ -17,7 +17,7 @@ import (
 const (
 	// firstTime is the timeout for each client's first confirm or delivery.
 	firstTime = 30 * time.Second
-	// drainTime is how long Drain waits without a delivery before missing messages count as lost.
+	// drainTime is how long Drain waits for another delivery. After that, missing messages count as lost.
 	drainTime = 10 * time.Second
 	// probePause is the pause between two writes of the disk probe.
 	probePause = 10 * time.Millisecond
@@ -31,7 +31,7 @@ type LoadConfig struct {
 	Also      []string
 	Arguments amqp.Table
 	Rate      int // messages per second, per publisher
-	Window    int // unconfirmed messages of each publisher
+	Window    int // each publisher's limit of unconfirmed messages
 	Size      int // mean body size in bytes
 	// Probe, if set, is a directory on the brokers' disk. The load continuously writes and syncs a
 	// file there, to measure the stalls that the disk alone causes.
@@ -131,7 +131,8 @@ func probe(ctx context.Context, f *os.File, m *meter) {
 	}
 }
 
-// AwaitFlow waits until each client of the brokers has had a confirm or a delivery after since.
+// AwaitFlow waits until each client of the given brokers has had a confirm or a delivery after the
+// time "since".
 func (l *Load) AwaitFlow(ctx context.Context, since time.Duration, brokers ...*Broker) error {
 	for {
 		var still string

@@ -17,8 +17,8 @@ import (
 // operator replaces it.
 var Lost = lost("without its data", nil)
 
-// lost is like Lost, but injects a second failure once the broker is a member again and before it
-// has its data.
+// lost returns a fault like Lost. If the function "then" is not nil, it injects a second failure
+// after the broker has become a member again, but before the broker has recovered its data.
 func lost(name string, then func(ctx context.Context, c *Cluster, b *Broker) error) Fault {
 	return Fault{
 		name,
@@ -61,8 +61,8 @@ func (c *Cluster) replace(ctx context.Context, b *Broker) error {
 	}
 }
 
-// A broker that has lost its data recovers it from the others and is a full member again. The
-// others can then lose theirs, one at a time, and it still delivers the queued messages.
+// A broker that has lost its data recovers the data from the others and is a full member again. Other
+// brokers can then be killed or lose their data, one at a time, and the queued messages still arrive.
 func TestABrokerLosesItsData(t *testing.T) {
 	r := start(t, 3, quorum("majority"))
 	bodies := numbered(times(600, 6000), 16<<10)

@@ -34,10 +34,11 @@ func measurements() []measured {
 	}
 }
 
-// TestMeasureStandStills prints, for each fault, the longest time that a client of a healthy broker
-// got no confirm or no message: the median and the worst of -measure runs. "disk alone" is the same
-// figure for a probe that writes and syncs 4 KiB on the same disk, and shows the stalls that the
-// machine caused. Only lost or duplicated messages fail the test, not timings.
+// TestMeasureStandStills prints, for each fault, the longest time for which a client of a healthy
+// broker got no confirm or no message. It prints the median and the worst of as many runs as the flag
+// -measure says. The column "disk alone" is the same figure for a probe that writes and syncs 4 KiB on
+// the same disk; it shows the stalls that the machine caused. The test fails on lost or duplicated
+// messages, but never because of timings.
 func TestMeasureStandStills(t *testing.T) {
 	if *measure == 0 {
 		t.Skip("skipped: measures with -measure N")

@@ -34,7 +34,7 @@ type meter struct {
 // event records a sign of progress, such as a delivery.
 func (m *meter) event() { m.eventAfter(m.timeline.now()) }
 
-// eventAfter records the response to a request. asked is the time at which the request was sent.
+// eventAfter records the response to a request that was sent at the time "asked".
 func (m *meter) eventAfter(asked time.Duration) {
 	now := m.timeline.now()
 	m.mu.Lock()
@@ -51,14 +51,14 @@ func (m *meter) extend(now time.Duration) {
 	}
 }
 
-// begin forgets earlier gaps, except for the ongoing one.
+// begin starts a new measurement. It forgets earlier gaps, except for the ongoing one.
 func (m *meter) begin() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.longest, m.mu.slowest = Gap{}, Gap{}
 }
 
-// end returns the longest gap since begin, including the ongoing one.
+// end returns the longest gap since the last call of begin, including the ongoing gap.
 func (m *meter) end() Gap {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,7 +66,7 @@ func (m *meter) end() Gap {
 	return m.mu.longest
 }
 
-// slowest returns the longest response time since begin.
+// slowest returns the longest response time since the last call of begin.
 func (m *meter) slowest() Gap {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -47,7 +47,7 @@ func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, 
 	return Mirror{}, fmt.Errorf("testcluster: %s does not lead group %d", b.Name, group)
 }
 
-// Transfer transfers a group's leadership to the given broker. b may be any broker.
+// Transfer asks b to transfer a group's leadership to the given broker. b need not be the leader.
 func (b *Broker) Transfer(ctx context.Context, group uint32, to *Broker) error {
 	body, err := json.Marshal(map[string]any{"group": group, "to": to.Name})
 	if err != nil {

@@ -13,8 +13,9 @@ func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitStop waits until a child has stopped after SIGSTOP. A thread of the child may still finish a
-// write until all its threads have been scheduled. awaitStop does not reap the child.
+// awaitStop waits until a child has stopped after SIGSTOP. The signal stops each thread only when
+// that thread is next scheduled, so until then a thread may still finish a write. awaitStop does not
+// reap the child.
 func awaitStop(pid int) error {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)

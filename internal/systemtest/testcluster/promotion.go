@@ -30,8 +30,8 @@ func (p *Promotion) String() string {
 	return fmt.Sprintf("group %d, term %d: %s replaced %s (%s, clean %t), compared positions %v", p.Group, p.Term, p.To, p.From, p.Reason, p.Clean, p.Positions)
 }
 
-// check returns an error unless the promotion was clean, compared the positions of all healthy
-// brokers, and chose the highest.
+// check returns an error unless the promotion was clean, and its election compared the log positions
+// of all healthy brokers and chose the highest.
 func (p *Promotion) check(living []*Broker) error {
 	at := make(map[string]Standing)
 	for _, s := range p.Positions {

@@ -13,7 +13,7 @@ import (
 // session is a test's own channel, separate from the Load's clients.
 type session struct {
 	*amqp.Channel
-	// blocked receives connection.blocked and connection.unblocked.
+	// The channel "blocked" receives connection.blocked and connection.unblocked.
 	blocked chan amqp.Blocking
 }
 

@@ -18,11 +18,12 @@ var starved = flag.Duration("starved", 0, "how long brokers share 60 % of a core
 
 const (
 	busyLoops = 40
-	// longestStarvedPause is the target for the time between two confirms of a publisher.
+	// longestStarvedPause is the longest time allowed between two confirms of a publisher.
 	longestStarvedPause = 2 * time.Second
 )
 
-// TestMeasureStarvedBrokers implements make starved. The clients run outside the quota, as on another machine.
+// TestMeasureStarvedBrokers implements `make starved`. The brokers share a small CPU quota with busy
+// loops. The clients run outside that quota, as if they were on another machine.
 func TestMeasureStarvedBrokers(t *testing.T) {
 	if *starved == 0 {
 		t.Skip("skipped: measures with -starved 1m")
@@ -41,7 +42,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 		r.fail(err)
 	}
 	t.Cleanup(r.load.Close)
-	r.wait(3 * time.Second) // Under this light load, the brokers first limit themselves to one CPU.
+	r.wait(3 * time.Second) // Give the brokers time to limit themselves to one CPU, as they do under light load.
 
 	observer := r.cluster.Brokers[0]
 	before := r.describe(observer).PromotionsTotal
@@ -105,8 +106,8 @@ func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
 	return stop
 }
 
-// pin pins the nth loop to a processor. The kernel may leave nearly all processes of a throttled
-// group on one processor, and runs would then differ tenfold.
+// pin pins the nth busy loop to a processor. Without pinning, the kernel may leave nearly all
+// processes of a throttled group on one processor, and the results of runs would differ tenfold.
 func pin(t *testing.T, loop *exec.Cmd, n int) {
 	t.Helper()
 	var allowed, one unix.CPUSet

@@ -66,7 +66,8 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.judge()
 }
 
-// refusedBy expects an old release to refuse a broker's data, and then starts the broker as before.
+// refusedBy returns a function that starts an old release on a broker's data and expects it to refuse
+// the data. The function then restarts the broker with its previous binary.
 func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 	return func(ctx context.Context, c *Cluster, b *Broker) error {
 		trying, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -80,7 +81,7 @@ func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 	}
 }
 
-// publishOnce publishes the first message of a producer, or publishes it again.
+// publishOnce publishes an idempotent producer's first message. Further calls publish duplicates of it.
 func (r *run) publishOnce(b *Broker) {
 	r.t.Helper()
 	r.must(r.withChannel(b, func(ch *amqp.Channel) error {
@@ -147,8 +148,8 @@ func (b *Broker) view(ctx context.Context) (cluster httpapi.Cluster, err error) 
 	return cluster, err
 }
 
-// changeQueues declares durable and transient queues at each broker, publishes to them, and deletes
-// them conditionally through the next broker.
+// changeQueues declares a durable or transient queue at each broker, and publishes to it. It then
+// deletes the queue through the next broker, with the conditions if-unused and if-empty.
 func (r *run) changeQueues() {
 	r.t.Helper()
 	all := r.cluster.Brokers

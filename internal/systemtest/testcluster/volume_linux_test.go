@@ -15,8 +15,9 @@ import (
 // volume is a separate file system, mounted at one broker's data directory.
 type volume struct {
 	dir string
-	// guard is a process that thaws and unmounts the volume when its standard input closes, even if
-	// this process crashes. Nothing can kill a process that waits for a frozen file system.
+	// guard is a process that thaws and unmounts the volume when the guard's standard input closes,
+	// even if the test process crashes. The guard is needed because nothing can kill a process that
+	// waits for a frozen file system.
 	guard *exec.Cmd
 	end   io.Closer
 	mu    struct {
@@ -28,8 +29,8 @@ type volume struct {
 // volumeBytes is the size of a volume.
 const volumeBytes = 256 << 20
 
-// mountMemory mounts a volume that can fill up for each of n brokers. The brokers' directories are
-// below dir.
+// mountMemory mounts a small in-memory volume for each of n brokers, so that tests can fill it up.
+// The brokers' directories are below dir.
 func mountMemory(t *testing.T, dir string, n int) []*volume {
 	t.Helper()
 	return mountEach(t, dir, n, func(at string) error {
@@ -76,7 +77,7 @@ func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*
 			t.Skipf("skipped: file systems can't be mounted here: %v", err)
 		}
 		if err := v.protect(); err != nil {
-			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // The first error matters more.
+			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // If this fails too, err is the error to report.
 			t.Fatal(err)
 		}
 		t.Cleanup(v.close)

@@ -18,8 +18,8 @@ const (
 	Silent
 )
 
-// wire is a TCP proxy from one broker to another's backbone address. It carries both directions of
-// the connections that the first broker dials.
+// wire is a TCP proxy from one broker to another broker's backbone address. It carries both
+// directions of the connections that the first broker dials.
 type wire struct {
 	listener net.Listener
 	target   string
@@ -163,7 +163,7 @@ func (w *wire) reset() {
 // reset closes a connection with a RST.
 func reset(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // It is closed in any case.
+		_ = tcp.SetLinger(0) // If this fails, the connection is still closed below.
 	}
 	c.Close()
 }

@@ -118,7 +118,8 @@ func call(t *testing.T, method, address, path string, body, answer any) {
 	}
 }
 
-// ask calls the HTTP API as guest, and decodes the response into answer unless answer is nil.
+// ask calls the HTTP API as guest. It decodes the response into the argument "answer", unless that
+// is nil.
 func ask(ctx context.Context, method, address, path string, body, answer any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

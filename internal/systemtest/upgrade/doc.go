@@ -1,18 +1,19 @@
 // Package upgrade proves that the current broker opens the data of released versions.
 //
-// A data set holds the data directories that a released binary left for one broker or a cluster,
+// A data set holds the data directories that a released binary wrote for one broker or a cluster,
 // and a manifest of their expected content:
 //
 //	testdata/RELEASE/NAME.tar.gz   b1/…, b2/…, b3/… as in serve --data
 //	testdata/RELEASE/NAME.json     the manifest (see manifest_test.go)
 //
 // The test opens each data set with this version and compares every message, route, user, producer
-// and setting. After a release, add its new formats to the scenario, write its data sets with its
-// binary, and commit them:
+// and setting. After a release, extend the scenario (the clients' actions that produce the data) so
+// that it uses the release's new formats. Then write the data sets with the released binary, and
+// commit them:
 //
 //	make released BINARY=/path/of/mirrormq RELEASE=5636643
 //
-// The scenario supplies the clients. The manifest is derived from their publishes and confirms,
+// The manifest is derived from the publishes and confirms of the scenario's clients,
 // never from data that a broker read back. A data set is kept only if the released binary can
 // itself reopen it and match the manifest.
 //

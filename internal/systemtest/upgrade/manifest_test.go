@@ -22,16 +22,16 @@ type manifest struct {
 	Users   []user    `json:"users"`
 	// Redeclaring these exchanges, and the queues with their arguments, must succeed.
 	Exchanges []exchange `json:"exchanges"`
-	// Queues is the state of the queues at Ended + soon.
+	// Queues is the state of the queues at the time Ended plus the constant "soon".
 	Queues []queueState `json:"queues"`
-	// Later lists the queues whose state has changed by the time Ended + later.
+	// Later lists the queues whose state has changed by the time Ended plus the constant "later".
 	Later     []queueState `json:"later"`
 	Routes    []route      `json:"routes"`
 	Producers []producer   `json:"producers"`
 	// Gone lists the queues that were deleted or did not outlive their broker.
 	Gone []string `json:"gone"`
 
-	// The data sets of release 0.1.0 have none of the following.
+	// The data sets of release 0.1.0 have none of the following fields.
 	Settings []setting `json:"settings"`
 	// FullVhosts have as many queues as their limit allows.
 	FullVhosts []string `json:"full_vhosts"`
@@ -97,8 +97,8 @@ type route struct {
 	To       []string          `json:"to"`
 }
 
-// producer is an idempotent producer of a queue. The broker confirms and drops the sequences in
-// Had, enqueues the sequences in New, and nacks the sequences in TooOld.
+// producer is an idempotent producer of a queue. The broker confirms but drops publishes with the
+// sequence numbers in the field Had. It enqueues those in the field New, and nacks those in TooOld.
 type producer struct {
 	User   string  `json:"user,omitempty"` // guest if empty
 	Vhost  string  `json:"vhost"`
@@ -115,8 +115,8 @@ type message struct {
 	Key        string            `json:"key"`
 	Body       string            `json:"body"`
 	Properties map[string]string `json:"properties,omitempty"`
-	// Redelivered is "yes", "no" or "perhaps". After a kill, it is "perhaps" for the messages behind
-	// a consumer's unacked messages.
+	// Redelivered is "yes", "no" or "perhaps". After a broker is killed, it is "perhaps" for the
+	// messages that were queued behind a consumer's unacked messages.
 	Redelivered string `json:"redelivered"`
 	// Returns is how often the message was requeued in a quorum queue.
 	Returns int64 `json:"returns,omitempty"`
