@@ -136,7 +136,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	s.queues[q.ID] = q
 	s.inGroup[q.Group]++
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
-	if s.hadPolicies { // The declaring broker may not have seen all policies.
+	if s.hadPolicies { // The broker that declared the queue may not have seen all policies, so configure the queue again.
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}

@@ -2,8 +2,9 @@ package topology
 
 import "slices"
 
-// maxPattern limits a permission's regular expression in bytes, because every broker keeps it in
-// memory. For a new expression, it also limits the number of steps in the compiled form.
+// maxPattern limits the length of a permission's regular expression, in bytes, because every broker
+// keeps the expression in memory. For a new expression, maxPattern also limits the number of steps
+// in the compiled form.
 const maxPattern = 4096
 
 type putUser struct{ user User }
@@ -58,7 +59,7 @@ func (o putFirstUser) apply(s *State, fx *Effects) OpResult {
 	for vhost := range s.vhosts {
 		s.users[o.user.Name].permissions[vhost] = everything(o.user.Name, vhost)
 	}
-	// Delete guest, or any local client could still log in as an administrator.
+	// Delete the user "guest". If it stayed, any local client could still log in as an administrator.
 	if o.user.Manages() && s.VerifyPassword(Guest, guestPassword) {
 		return deleteUser{Guest}.apply(s, fx)
 	}

@@ -11,8 +11,8 @@ import (
 
 func sortedKeys(t amqp.Table) []string { return slices.Sorted(maps.Keys(t)) }
 
-// argumentRule validates one queue argument. check returns the Erlang term that ends RabbitMQ's
-// error text, or "" if the argument is valid.
+// argumentRule validates one queue argument. Its function "check" returns the Erlang term at the
+// end of RabbitMQ's error text, or "" if the argument is valid.
 type argumentRule struct {
 	name            string
 	classic, quorum bool // the queue types that support the argument
@@ -46,9 +46,9 @@ var argumentRules = []argumentRule{
 
 var checkQueueType = oneOf(`"unsupported queue type '%s'"`, "classic", "quorum")
 
-// CheckNewQueue validates the arguments and properties of a new queue. It returns nil or the 406 of
-// RabbitMQ 3.10. For an existing queue, use CheckQueueEquivalent instead. It reads Vhost, Name,
-// Arguments, Durable, Exclusive and AutoDelete; an empty Name means a server-named queue.
+// CheckNewQueue validates the arguments and properties of a new queue. It returns nil, or the same
+// 406 error as RabbitMQ 3.10. It reads Vhost, Name, Arguments, Durable, Exclusive and AutoDelete;
+// an empty Name means a server-named queue. For an existing queue, use CheckQueueEquivalent instead.
 func CheckNewQueue(q *Queue) *amqp.Error {
 	what := describe(QueueKind, q.Vhost, q.Name)
 	arguments := q.Arguments
@@ -89,7 +89,7 @@ func invalidArgument(name, what, term string) *amqp.Error {
 }
 
 // checkForeignArguments refuses arguments that only the other queue type supports. RabbitMQ checks
-// them in wire order. A Table has no order, so we check them by name.
+// them in wire order. A Table has no order, so this function checks them in the order of their names.
 func checkForeignArguments(arguments amqp.Table, what string, quorum bool) *amqp.Error {
 	if len(arguments) == 0 {
 		return nil
@@ -251,8 +251,8 @@ func checkDeadLetterKey(v any, arguments amqp.Table) string {
 	return ""
 }
 
-// oneOf returns a check that accepts only the allowed strings. If term is in quotes, it contains a
-// %s for the rejected value.
+// oneOf returns a check that accepts only the allowed strings. For any other string the check
+// returns the Erlang term "term". A term in double quotes must contain a %s for the rejected value.
 func oneOf(term string, allowed ...string) func(any, amqp.Table) string {
 	return func(v any, _ amqp.Table) string {
 		s, ok := v.(string)

@@ -272,22 +272,22 @@ func TestBehaviour06ReservedNames(t *testing.T) {
 	wantRefusal(t, "exchange", CheckNewExchangeName("amq.zz"), 403, channelFatal, refused+"exchange name 'amq.zz' contains reserved prefix 'amq.*'")
 	wantRefusal(t, "a name that is not reserved", CheckNewQueueName("amqp"), 0, false, "")
 	wantRefusal(t, "the default exchange", CheckNotDefaultExchange(""), 403, channelFatal, asDefault)
-	wantRefusal(t, "delete default", CheckExchangeDeletion("/", ""), 403, channelFatal, asDefault)
-	wantRefusal(t, "delete", CheckExchangeDeletion("/", "amq.direct"), 403, channelFatal, refused+"deletion of system exchange 'amq.direct' in vhost '/' not allowed")
-	wantRefusal(t, "delete missing", CheckExchangeDeletion("/", "amq.nothere"), 403, channelFatal, refused+"deletion of system exchange 'amq.nothere' in vhost '/' not allowed")
-	wantRefusal(t, "internal", CheckPublish(&Exchange{Vhost: "/", Name: "t.x", Internal: true}), 403, channelFatal, refused+"cannot publish to internal exchange 't.x' in vhost '/'")
-	wantRefusal(t, "kind", CheckNewExchange(&Exchange{Kind: "zz"}), 503, connectionFatal, "COMMAND_INVALID - unknown exchange type 'zz'")
-	wantRefusal(t, "alternate", CheckNewExchange(&Exchange{Vhost: "/", Name: "t.x", Kind: "direct", Arguments: amqp.Table{"alternate-exchange": int32(1)}}),
+	wantRefusal(t, "deleting the default exchange", CheckExchangeDeletion("/", ""), 403, channelFatal, asDefault)
+	wantRefusal(t, "deleting a predeclared exchange", CheckExchangeDeletion("/", "amq.direct"), 403, channelFatal, refused+"deletion of system exchange 'amq.direct' in vhost '/' not allowed")
+	wantRefusal(t, "deleting a missing exchange with a reserved name", CheckExchangeDeletion("/", "amq.nothere"), 403, channelFatal, refused+"deletion of system exchange 'amq.nothere' in vhost '/' not allowed")
+	wantRefusal(t, "publishing to an internal exchange", CheckPublish(&Exchange{Vhost: "/", Name: "t.x", Internal: true}), 403, channelFatal, refused+"cannot publish to internal exchange 't.x' in vhost '/'")
+	wantRefusal(t, "unknown exchange type", CheckNewExchange(&Exchange{Kind: "zz"}), 503, connectionFatal, "COMMAND_INVALID - unknown exchange type 'zz'")
+	wantRefusal(t, "alternate exchange that is not a string", CheckNewExchange(&Exchange{Vhost: "/", Name: "t.x", Kind: "direct", Arguments: amqp.Table{"alternate-exchange": int32(1)}}),
 		406, channelFatal, "PRECONDITION_FAILED - invalid type 'signedint' for arg 'alternate-exchange' in exchange 't.x' in vhost '/'")
 
 	d := newDriver(t)
 	d.queue("q")
-	wantRefusal(t, "state: bind default", d.do(d.bind(Binding{Vhost: "/", Destination: "q", RoutingKey: "k"})).Refusal("/"), 403, channelFatal, asDefault)
-	wantRefusal(t, "state: delete", d.do(AppendDeleteExchange(nil, "/", "amq.topic", false)).Refusal("/"), 403, channelFatal,
+	wantRefusal(t, "op that binds to the default exchange", d.do(d.bind(Binding{Vhost: "/", Destination: "q", RoutingKey: "k"})).Refusal("/"), 403, channelFatal, asDefault)
+	wantRefusal(t, "op that deletes a predeclared exchange", d.do(AppendDeleteExchange(nil, "/", "amq.topic", false)).Refusal("/"), 403, channelFatal,
 		refused+"deletion of system exchange 'amq.topic' in vhost '/' not allowed")
 	d.exchange("x", "direct", nil)
 	d.do(d.bind(Binding{Vhost: "/", Source: "x", Destination: "q"}))
-	wantRefusal(t, "state: in use", d.do(AppendDeleteExchange(nil, "/", "x", true)).Refusal("/"), 406, channelFatal,
+	wantRefusal(t, "op that deletes an exchange in use", d.do(AppendDeleteExchange(nil, "/", "x", true)).Refusal("/"), 406, channelFatal,
 		"PRECONDITION_FAILED - exchange 'x' in vhost '/' in use")
 }
 
@@ -319,7 +319,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 	s := d.state
 	wantRefusal(t, "configure", s.CheckAccess("limited", "/", Configure, QueueKind, "q"), 403, channelFatal,
 		"ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'limited'")
-	wantRefusal(t, "write default", s.CheckAccess("limited", "/", Write, ExchangeKind, ""), 403, channelFatal,
+	wantRefusal(t, "write to the default exchange", s.CheckAccess("limited", "/", Write, ExchangeKind, ""), 403, channelFatal,
 		"ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for user 'limited'")
 	wantRefusal(t, "read", s.CheckAccess("limited", "/", Read, QueueKind, "ok"), 403, channelFatal,
 		"ACCESS_REFUSED - read access to queue 'ok' in vhost '/' refused for user 'limited'")

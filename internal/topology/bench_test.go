@@ -12,7 +12,7 @@ import (
 // benchBindings is how many bindings the benchmarks' exchanges have.
 const benchBindings = 100_000
 
-// benchState returns a state with 1,000 queues and benchBindings bindings from exchange.
+// benchState returns a state with 1,000 queues, and benchBindings bindings from the given exchange.
 func benchState(b *testing.B, exchange string, binding func(i int) Binding) *State {
 	d := newDriver(b)
 	for i := range 1000 {

@@ -8,7 +8,7 @@ import (
 
 // Binding routes messages that match RoutingKey and Arguments from Source to Destination.
 // Destination is a queue in the same vhost, or an exchange if ToExchange is set. All fields
-// together identify a binding, so the same source and destination can have many.
+// together identify a binding, so many bindings can have the same source and destination.
 type Binding struct {
 	Vhost, Source string
 	ToExchange    bool
@@ -20,15 +20,15 @@ type Binding struct {
 // binding is a Binding with pointers to its source and destination.
 type binding struct {
 	source *exchange
-	// Invariant: one of queue and exchange is nil.
+	// Invariant: exactly one of the fields "queue" and "exchange" is nil.
 	queue    *Queue
 	exchange *exchange
 	key      string
-	// arguments is the table as AppendTable encodes it, "" for an empty one:
-	// equal tables have equal strings.
+	// The field "arguments" is the table as AppendTable encodes it, or "" for an empty table. Equal
+	// tables have equal encodings.
 	arguments string
 	table     amqp.Table
-	// at is the index in the destination's list of bindings.
+	// The field "at" is this binding's index in the destination's list of bindings.
 	at int
 	// match is the binding's entry in the index of a headers exchange.
 	match *headersMatch
@@ -58,7 +58,7 @@ func (b *binding) incoming() *[]*binding {
 	return &b.exchange.in
 }
 
-// addIncoming adds b to its destination's list, removeIncoming removes it.
+// addIncoming adds b to its destination's list of bindings.
 func (b *binding) addIncoming() {
 	in := b.incoming()
 	b.at = len(*in)

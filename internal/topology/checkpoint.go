@@ -45,8 +45,9 @@ func (w *checkpointWriter) record(op []byte, err error) {
 	}
 }
 
-// Checkpoint writes the state for Restore. It preserves the declaration order of queues, which
-// routing exposes, but not of other objects. Equal states produce equal bytes. O(n log n).
+// Checkpoint writes the state for Restore. It preserves the order in which queues were declared,
+// because Route returns queues in that order. It does not preserve the order of other objects.
+// Equal states produce equal bytes. O(n log n).
 func (s *State) Checkpoint(to io.Writer) error {
 	w := &checkpointWriter{w: bufio.NewWriterSize(to, 64<<10)}
 	head := append([]byte(checkpointMagic), checkpointVersion)
@@ -144,7 +145,7 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 		b = AppendPutTopicPermission(b[:0], p)
 		w.record(b, nil)
 	}
-	for _, of := range s.Limited() { // Limits come after the queues, whose number may exceed them.
+	for _, of := range s.Limited() { // Limits come after the queues, because a vhost may have more queues than its limit allows.
 		w.limits(of, s.LimitsOf(of))
 	}
 	for _, p := range s.Parameters() {
@@ -153,8 +154,9 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 	}
 }
 
-// checkpointBindings writes bindings grouped by destination, with queues in ordinal order. Restore
-// then appends each queue at the end of its leaf, which is cheap; see leaf.
+// checkpointBindings writes bindings grouped by destination, with queues in the order of their
+// declaration. A leaf of a routing index keeps its queues in that order, so Restore only has to
+// append each queue to its leaf, which is cheap; see the type leaf.
 func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
 	var b []byte
 	write := func(in []*binding) {
@@ -212,7 +214,7 @@ func Restore(from io.Reader) (*State, error) {
 		if size > maxRecord {
 			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", ErrMalformed, n, size)
 		}
-		// Grow the buffer as bytes arrive, so that a false length allocates nothing.
+		// Grow the buffer as bytes arrive, so that a corrupt length can't cause a large allocation.
 		record.Reset()
 		if _, err := io.CopyN(&record, r, int64(size)); err != nil {
 			return nil, cutShort(err)

@@ -9,8 +9,8 @@ import (
 // The functions in this file validate new vhosts, users and permissions. They return a description
 // of the problem, or "" if there is none.
 
-// maxTexts limits a description and its tags, in bytes. Every broker keeps them in memory and reads
-// them as one record.
+// maxTexts limits the total size of an object's description and tags, in bytes. Every broker keeps
+// them in memory, and reads them from a checkpoint as one record.
 const maxTexts = 64 << 10
 
 // CheckName validates the name of an object that has no check of its own.

@@ -12,12 +12,12 @@ import (
 // batchVersion is the first byte of every batch.
 const batchVersion = 1
 
-// ErrMalformed is returned for an invalid batch or checkpoint. Only brokers create batches, so it
-// indicates a bug or a different version.
+// ErrMalformed is returned for an invalid batch or checkpoint. Only brokers create batches, so this
+// error indicates a bug, or data from a different version.
 var ErrMalformed = errors.New("topology: malformed")
 
-// AppendBatch appends the head of a batch; its submissions follow. now is the
-// leader's clock in ns since 1970 UTC.
+// AppendBatch appends the header of a batch; the caller then appends the submissions. The argument
+// "now" is the leader's clock in ns since 1970 UTC.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
 }

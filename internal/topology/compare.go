@@ -10,7 +10,7 @@ type Key struct {
 	operator           bool
 }
 
-// Keyed is an object with a Key. Putting it replaces the object that has the same key.
+// Keyed is an object with a Key. An op that puts such an object replaces the object with that key.
 type Keyed interface{ Key() Key }
 
 func (p Policy) Key() Key          { return Key{vhost: p.Vhost, name: p.Name, operator: p.Operator} }
@@ -32,7 +32,8 @@ func (u *User) SameHash(other *User) bool {
 	return u.Hashing == other.Hashing && bytes.Equal(u.PasswordHash, other.PasswordHash)
 }
 
-// QueueCountsWith returns each affected vhost's queue count, including the added queues.
+// QueueCountsWith returns how many queues each vhost would have with the added queues. It omits
+// vhosts that get no new queue.
 func (s *State) QueueCountsWith(added []*Queue) map[string]int {
 	counts := make(map[string]int)
 	for _, q := range added {

@@ -13,9 +13,10 @@
 //
 // # Concurrency
 //
-// State has one writer (Apply) and any number of readers; its owner separates them with a lock.
-// Readers never modify it, not even a cache. Returned values (*Queue, *Exchange, *User, …) are
-// immutable and may be kept after the lock is released, because a change creates a new value.
+// State has one writer (Apply) and any number of readers. The owner of a State must separate the
+// writer from the readers with a lock. Readers never modify the State, not even a cache in it.
+// Returned values (*Queue, *Exchange, *User, …) are immutable and may be kept after the lock is
+// released, because a change creates a new value.
 //
 // # Nil errors
 //
@@ -33,13 +34,13 @@
 //	op:         code (1 byte) | fields, see the op types
 //	table:      as AMQP encodes it, 4 bytes of length first
 //
-// A submission is dropped if its session has had this sequence or a later one. An empty
-// payload is an entry without ops (a new leader's first).
+// Apply drops a submission if it has already applied this sequence number, or a higher one, for the
+// same session. An empty payload is an entry without ops, such as the first entry of a new leader.
 //
 // # Checkpoint
 //
-// A checkpoint is the shortest list of ops that rebuilds the state. Their order depends only on the
-// state, so equal states have equal checkpoints:
+// A checkpoint is the shortest list of ops that rebuilds the state. The order of the ops depends
+// only on the state, so equal states have equal checkpoints:
 //
 //	magic "MQTOPO" | version (1 byte) | applied index
 //	record: kind (1 byte: an op's code, or a session) | length | fields

@@ -9,8 +9,8 @@ import (
 type Code uint8
 
 const (
-	// OK: the op was applied. Deleting something that does not exist is Missing, which
-	// AMQP answers with OK (docs/compatibility.md 2).
+	// OK: the op was applied. Deleting something that does not exist gives Missing instead, although
+	// the AMQP client gets a success reply (docs/compatibility.md 2).
 	OK Code = iota
 	// Exists: the declared name is taken, and nothing changed. The result's Queue or Exchange is the
 	// existing object. CheckQueueEquivalent and CheckExchangeEquivalent decide whether the client
@@ -19,7 +19,7 @@ const (
 	// Missing: there was nothing to delete or unbind.
 	Missing
 	// NoVhost, NoExchange, NoQueue, NoUser: something that the op needs does not exist.
-	// The result's Name has its name.
+	// The result's Name is the name of the missing object.
 	NoVhost
 	NoExchange
 	NoQueue
@@ -50,17 +50,17 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
-	// Name names the object for the codes from NoVhost to InUse. Other brokers receive only Code and
-	// Name.
+	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
+	// Other brokers receive only Code and Name.
 	Name string
-	// Queue is the queue that a declare made or found, or that a delete removed;
-	// Exchange likewise.
+	// Queue is the queue that a declare created or found, or that a delete removed. Exchange is the
+	// same for an exchange.
 	Queue    *Queue
 	Exchange *Exchange
 }
 
-// Refusal returns the error for a client in vhost, or nil. It returns nil for Exists, which the
-// Check…Equivalent functions must judge.
+// Refusal returns the error for a client in vhost, or nil. For the code Exists it returns nil; the
+// caller must then use a Check…Equivalent function to decide whether the client gets an error.
 func (r OpResult) Refusal(vhost string) *amqp.Error {
 	switch r.Code {
 	case OK, Exists, Missing:
@@ -88,7 +88,7 @@ func (r OpResult) Refusal(vhost string) *amqp.Error {
 type Result struct {
 	Session   entry.SessionID
 	Sequence  uint64
-	Duplicate bool // an earlier entry applied the submission; the state shows its result
+	Duplicate bool // an earlier entry applied the submission; read the State to learn the outcome
 	Ops       []OpResult
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 // comparedClassic and comparedQuorum list the arguments that a redeclaration must repeat, for each
-// type of existing queue. They are in RabbitMQ's order of comparison, with ours last. Other
-// arguments are not compared.
+// type of existing queue. They are in the order in which RabbitMQ compares them, and MirrorMQ's own
+// arguments come last. Other arguments are not compared.
 var (
 	comparedClassic = []string{
 		"x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length",
@@ -27,9 +27,10 @@ var (
 	}
 )
 
-// CheckQueueEquivalent returns nil if existing satisfies a declare of wanted (docs/compatibility.md
-// 3 and 4). It returns 405 if exclusivity or owner differ, else a 406 that names the first
-// difference. A passive declare uses CheckQueueOwner instead (docs/compatibility.md 10).
+// CheckQueueEquivalent returns nil if a declare of the queue "wanted" is compatible with the queue
+// "existing" (docs/compatibility.md 3 and 4). It returns 405 if exclusivity or owner differ. For
+// other differences it returns a 406 that names the first one. A passive declare uses
+// CheckQueueOwner instead (docs/compatibility.md 10).
 func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	if existing.Exclusive != wanted.Exclusive || existing.Owner != wanted.Owner {
 		return QueueLocked(existing.Vhost, existing.Name)
@@ -55,8 +56,9 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	return nil
 }
 
-// CheckExchangeEquivalent returns nil if existing satisfies a declare of wanted
-// (docs/compatibility.md 3), else a 406 that names the first difference.
+// CheckExchangeEquivalent returns nil if a declare of the exchange "wanted" is compatible with the
+// exchange "existing" (docs/compatibility.md 3). If not, it returns a 406 that names the first
+// difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)
 	if existing.Kind != wanted.Kind {

@@ -44,13 +44,13 @@ func kindOf(name string) kind {
 type exchange struct {
 	Exchange
 	kind kind
-	// The field out holds the bindings from this exchange, which are also in the routing index for
-	// its kind. The field in holds the bindings to this exchange.
+	// The field "out" holds the bindings from this exchange. These bindings are also in the routing
+	// index for the exchange's kind. The field "in" holds the bindings to this exchange.
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// policies holds the current policies. alternate is the effective alternate exchange, from
-	// Alternate or else from a policy.
+	// "policies" holds the current policies. "alternate" is the effective alternate exchange: the
+	// field Alternate if it is set, or else the one from a policy.
 	policies  *Applied
 	alternate string
 
@@ -82,7 +82,7 @@ func predeclared(vhost string) []Exchange {
 	return list
 }
 
-// attach puts b into the index.
+// attach adds b to the exchange's routing index.
 func (x *exchange) attach(b *binding) {
 	if x.out == nil {
 		x.out = make(map[bindingKey]*binding)
@@ -108,7 +108,7 @@ func (x *exchange) attach(b *binding) {
 	}
 }
 
-// detach takes b out of the index.
+// detach removes b from the exchange's routing index.
 // REQUIRES: b is attached to x.
 func (x *exchange) detach(b *binding) {
 	delete(x.out, b.identity())

@@ -5,7 +5,7 @@ import "github.com/mirrormq/mirrormq/internal/entry"
 // Selection selects a part of the topology.
 type Selection struct {
 	Vhost string // "" selects all vhosts, and also users and permissions
-	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all
+	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all queues
 }
 
 // Has reports whether a queue is selected.

@@ -73,7 +73,7 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 	} {
 		extracted, leftOut := s.Extract(r.selected)
 		if got := names(extracted); got != r.want || len(leftOut) != r.leftOut {
-			t.Errorf("Extract(%+v) left out %d queues and kept:\ngot  %s\nwant %s", r.selected, len(leftOut), got, r.want)
+			t.Errorf("Extract(%+v) left out %d queues; the objects that it kept are:\ngot  %s\nwant %s", r.selected, len(leftOut), got, r.want)
 		}
 		var first, second bytes.Buffer
 		if err := extracted.Checkpoint(&first); err != nil {

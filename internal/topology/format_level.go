@@ -9,26 +9,29 @@ import (
 
 // FormatLevel is the highest format level that this release reads and writes.
 //
-// All brokers of a cluster write the formats of the level in State, both to disk and to one
-// another. The level rises once every broker has announced that it reads the next one, and never
-// falls. This lets brokers of consecutive releases work together.
+// State records the cluster's current level. All brokers write the formats of that level, both to
+// disk and to one another. The level rises once every broker has announced that it can read the next
+// level, and it never falls. This lets brokers of consecutive releases work together.
 //
 // When you add a format, raise FormatLevel (once per release). Write the format only from that
 // level on, but read it at every level.
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:
-//	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence; detours between
-//	    brokers (backbone.kindDetour, and a byte more in hellos); the level itself, and the
-//	    members: see Members; AppendForgetTransient, and cluster.Phase; log.Log.Forget;
-//	    queue.Restored, gateway.MsgCopy and MsgCopied; AppendRelocateQueue, queue.Adopt to
-//	    Configure, AppendPutPolicy and lookaheads in permissions, AppendPutLimit,
-//	    AppendPutParameter, AppendPutTopicPermission, gateway.MsgAdopt to MsgAnswer,
-//	    other hashes of passwords, AppendNoteDefinitions, AppendKeepSessionKey; beats of
-//	    quiescent groups, along with hellos (backbone.kindBeat)
+//	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence
+//	    detours between brokers (backbone.kindDetour, and one more byte in hellos)
+//	    the format level itself, and the cluster's members (see Members)
+//	    AppendForgetTransient, cluster.Phase, log.Log.Forget
+//	    queue.Restored, gateway.MsgCopy and MsgCopied
+//	    AppendRelocateQueue, and the ops from queue.Adopt through queue.Configure
+//	    AppendPutPolicy, and lookaheads in permissions
+//	    AppendPutLimit, AppendPutParameter, AppendPutTopicPermission
+//	    the messages from gateway.MsgAdopt through gateway.MsgAnswer
+//	    password hashes other than SHA-256, AppendNoteDefinitions, AppendKeepSessionKey
+//	    heartbeats of quiescent groups, sent along with hellos (backbone.kindBeat)
 //	2   release 0.3.0:
-//	    the op code of AppendRaiseFormatLevel that release 0.2.0 refuses
-//	    queue.Die to Depart, and the record of dead letters in queue.Adopt
+//	    a second op code for AppendRaiseFormatLevel, which release 0.2.0 refuses
+//	    the ops from queue.Die through queue.Depart, and the record of dead letters in queue.Adopt
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
@@ -57,9 +60,10 @@ func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseFormatLevel raises the format level, unless it is already that high. Older releases
-// refuse the op, so every broker must have announced the level. Release 0.2.0 accepts any level in
-// opRaiseFormatLevel, so levels from 2 on use another op code.
+// AppendRaiseFormatLevel raises the format level, unless it is already that high. A release that
+// doesn't know the level refuses the op, so every broker must have announced the level first.
+// Release 0.2.0 would accept any level in opRaiseFormatLevel, so levels 2 and higher use another op
+// code, which that release refuses.
 func AppendRaiseFormatLevel(dst []byte, level uint64) []byte {
 	code := opRaiseFormatLevel
 	if level >= 2 {

@@ -61,7 +61,7 @@ func FuzzApply(f *testing.F) {
 		var fx Effects
 		if err := d.state.Apply(10, payload, &fx); err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatal(err)
+				t.Fatalf("Apply returned %v, want nil or ErrMalformed", err)
 			}
 			if err := d.state.Checkpoint(&after); err != nil || !bytes.Equal(before.Bytes(), after.Bytes()) {
 				t.Fatalf("a malformed batch changed the state (%v)", err)
@@ -86,7 +86,7 @@ func FuzzRestore(f *testing.F) {
 		s, err := Restore(bytes.NewReader(b))
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatal(err)
+				t.Fatalf("Restore returned %v, want nil or ErrMalformed", err)
 			}
 			return
 		}

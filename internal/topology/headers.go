@@ -13,10 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// headersTable is a headers exchange's index. Its buckets are keyed by a header and a
-// value, or by a header alone for bindings that only require its presence. A bucket has
-// two sorts of bindings:
-//   - "any" bindings with that pair. That one pair is enough for a match.
+// headersTable is a headers exchange's index. A binding requires one or more pairs, each a header
+// name with a value. The buckets are keyed by such a pair, or by a name alone for bindings that only
+// require the header's presence. A bucket has two sorts of bindings, by their x-match argument:
+//   - "any" bindings that have the bucket's pair. That one pair is enough for a match.
 //   - "all" bindings, each filed under one of its pairs. The other pairs must then be
 //     compared too.
 //
@@ -37,7 +37,8 @@ type headersMatch struct {
 	binding *binding
 	any     bool
 	pairs   []headersPair
-	// These fields locate an "all" binding: "under" is its bucket's key, and "at" its index there.
+	// These fields locate an "all" binding: "under" is its bucket's key, and "at" is its index in that
+	// bucket.
 	under string
 	at    int
 }
@@ -45,7 +46,7 @@ type headersMatch struct {
 // headersPair is a header that a binding requires.
 type headersPair struct {
 	name   string
-	exists bool   // a void argument: any value will do
+	exists bool   // the argument is void: the header only has to exist, with any value
 	value  string // encoded by appendValue
 }
 
@@ -69,7 +70,8 @@ const (
 
 // appendValue encodes a value so that two values have the same bytes if RabbitMQ's headers exchange
 // regards them as equal. RabbitMQ compares Erlang terms with ==. So the type and width of a number
-// don't matter (1, 1.0 and the timestamp 1 are equal), nor does the type of a string (S or x).
+// don't matter (1, 1.0 and the timestamp 1 are equal), nor does the AMQP type of a string (long
+// string or byte array).
 func appendValue(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:

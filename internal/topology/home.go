@@ -75,7 +75,7 @@ func (s *State) replace(old, q *Queue) {
 	for _, b := range *q.in {
 		b.source.detach(b)
 	}
-	for _, b := range *q.in { // Attach only after detaching all: a leaf shares one record among a queue's bindings.
+	for _, b := range *q.in { // Detach all bindings before attaching any, because a leaf holds one *Queue for all bindings to that queue.
 		b.queue = q
 		b.source.attach(b)
 	}

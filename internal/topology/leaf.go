@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// leaf holds the destinations for one key of a routing index. Each appears once, with its number of
-// bindings. Queues are sorted by ordinal and exchanges by name, so a route through a single leaf
-// needs no sorting and has no duplicates. Adding the newest queue is O(log n). Adding an older one
-// shifts the later entries, in O(n).
+// leaf holds the destinations for one key of a routing index. Each destination appears once, with
+// its number of bindings. Queues are sorted by ordinal (their order of declaration) and exchanges by
+// name, so a route through a single leaf needs no sorting and has no duplicates. Adding the newest
+// queue is O(log n). Adding an older one shifts the later entries, in O(n).
 type leaf struct {
 	queues    []queueCount
 	exchanges []exchangeCount

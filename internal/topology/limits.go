@@ -90,7 +90,8 @@ func (s *State) LimitsOf(of LimitOf) Limits {
 	return nil
 }
 
-// Limited returns the vhosts and then the users that have limits, each sorted by name.
+// Limited returns the vhosts and users that have limits: first the vhosts, then the users, each
+// sorted by name.
 func (s *State) Limited() (list []LimitOf) {
 	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
 		if len(s.vhosts[name].limits) > 0 {

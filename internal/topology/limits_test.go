@@ -50,7 +50,7 @@ func TestPutLimitValidatesTargetAndName(t *testing.T) {
 		{LimitOf{true, "nobody"}, MaxChannels, NoUser},
 	} {
 		if r := d.do(AppendPutLimit(nil, c.of, c.name, 3)); r.Code != c.want {
-			t.Errorf("%+v %s: %s, want %s", c.of, c.name, r.Code, c.want)
+			t.Errorf("setting for %+v the limit %s gave %s, want %s", c.of, c.name, r.Code, c.want)
 		}
 	}
 	if limited := d.state.Limited(); len(limited) != 2 {
@@ -80,7 +80,7 @@ func TestTopicPermissions(t *testing.T) {
 		{Write, "none", "root.x", nil, true},
 	} {
 		if got := may(c.action, c.exchange, c.key, c.more...); got != c.want {
-			t.Errorf("%s %s with %s %s: allowed is %v, want %v", c.action, c.exchange, c.key, c.more, got, c.want)
+			t.Errorf("%s access to exchange %s with the key %s and the extra keys %s: allowed = %v, want %v", c.action, c.exchange, c.key, c.more, got, c.want)
 		}
 	}
 	if r := d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "x", "(", ""})); r.Code != Invalid {

@@ -10,7 +10,7 @@ type Members struct {
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
 	// Founders holds the sorted names of the brokers that created the cluster. The routes between
-	// brokers and the ids of clients are derived from them.
+	// brokers and the ids of clients are derived from these names.
 	Founders []string `json:"founders"`
 	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
@@ -42,8 +42,9 @@ type Member struct {
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
 	// Announced lists the latest backbone addresses that the broker itself has published, oldest
-	// first (from format level 2 on). They show whether an address in another broker's flags is
-	// outdated, or is a tunnel that an operator chose.
+	// first. It is written from format level 2 on. Another broker's flags may give a different address
+	// for this broker. The list shows whether that address is outdated, or is a tunnel that an operator
+	// chose.
 	Announced []string `json:"announced,omitempty"`
 }
 
@@ -51,8 +52,8 @@ type Member struct {
 type Placement struct {
 	// Brokers lists the assigned brokers by number, the preferred leader first.
 	Brokers []uint64 `json:"brokers"`
-	// Before lists the previous brokers while the group's copies are rebalanced. It is empty once exactly the
-	// assigned brokers have a copy.
+	// Before lists the previous brokers while the group's copies are being rebalanced. It is empty
+	// once all assigned brokers, and no others, have a copy.
 	Before []uint64 `json:"before,omitempty"`
 	// Founders are the raft ids with which the group's log begins.
 	Founders []uint64 `json:"founders"`

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// putMembers replaces all members. Checkpoints use it too.
+// putMembers replaces all members. Checkpoints also store the members as this op.
 type putMembers struct{ members *Members }
 
 // apply returns Exists if the change is based on an outdated version.

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// sampleMembers returns two brokers and a queue group that prefers the second as its leader.
+// sampleMembers returns a cluster of two brokers. Its queue group prefers b2 as leader.
 func sampleMembers(cluster uint64) *Members {
 	return &Members{
 		Version: 1, Cluster: cluster, Founders: []string{"b1", "b2"}, Next: 3, Copies: 2,
@@ -18,7 +18,8 @@ func sampleMembers(cluster uint64) *Members {
 	}
 }
 
-// altered applies change to the next version of m, and returns an op that stores the result.
+// The helper "altered" calls "change" on the next version of m, and returns an op that stores the
+// result.
 func altered(m *Members, change func(*Members)) []byte {
 	next := m.NextVersion()
 	change(next)
@@ -68,7 +69,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 		if changed := d.state.Members() != before; changed != (c.want == OK) {
-			t.Errorf("%s: members changed: %t, want a change only with OK", c.what, changed)
+			t.Errorf("%s: members changed = %t, want them changed if and only if the result is OK", c.what, changed)
 		}
 		d.restart()
 	}

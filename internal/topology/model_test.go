@@ -87,8 +87,8 @@ func (m *model) declareQueue(q Queue) Code {
 	return OK
 }
 
-// removeBindings removes each binding for which gone returns true. It then recursively removes
-// auto-delete exchanges that have lost their last binding.
+// removeBindings removes each binding for which the function "gone" returns true. It then
+// recursively removes auto-delete exchanges that have lost their last binding.
 func (m *model) removeBindings(gone func(Binding) bool) {
 	removed := false
 	var emptied []Exchange
@@ -469,7 +469,7 @@ type twins struct {
 }
 
 // furnish declares auto-delete exchanges that are bound to one another. Random ops would rarely
-// produce them.
+// produce such a chain.
 func (w *twins) furnish(t *rapid.T) {
 	var ops []byte
 	for i, x := range []string{"x1", "x2", "x3", "x4"} {
@@ -585,7 +585,7 @@ func recount(s *State) (size int64) {
 	return size
 }
 
-// compare checks the states' contents and their routing of random publishes against the model.
+// compare checks both states against the model: their contents, and how they route a random publish.
 func (w *twins) compare(t *rapid.T) {
 	want := w.model.dump()
 	for i, s := range []*State{w.state, w.restored} {
@@ -603,7 +603,7 @@ func (w *twins) compare(t *rapid.T) {
 		}
 		for _, q := range w.model.queues {
 			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || q.Owner != "" && !slices.Contains(s.QueuesOwnedBy(q.Owner), s.QueueByID(q.ID)) {
-				t.Fatalf("queue %+v: added %d times, deleted %d times; want it registered, with one more add than deletes", q, w.added[q.ID], w.deleted[q.ID])
+				t.Fatalf("queue %+v: added %d times, deleted %d times; want it registered, and added once more often than deleted", q, w.added[q.ID], w.deleted[q.ID])
 			}
 		}
 	}

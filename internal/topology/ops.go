@@ -52,7 +52,8 @@ type op interface {
 	apply(s *State, fx *Effects) OpResult
 }
 
-// parseOp decodes the op whose code has been read. The result is meaningless if r has failed.
+// parseOp decodes an op's fields from r. The caller has already read the op's code. The result is
+// meaningless if r has failed.
 func parseOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opPutVhost:
@@ -211,8 +212,8 @@ func AppendDeletePermission(dst []byte, user, vhost string) []byte {
 	return varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePermission)), user), vhost)
 }
 
-// AppendDeclareExchange declares an exchange. It ignores Predeclared, and Alternate is derived from
-// Arguments. If the table can't be encoded, it returns dst unchanged and an error.
+// AppendDeclareExchange declares an exchange. It ignores e.Predeclared, and e.Alternate is derived
+// from e.Arguments. If the arguments can't be encoded, it returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
 	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
 	d = varint.AppendBytes(varint.AppendBytes(d, e.Name), e.Kind)
@@ -224,8 +225,8 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
 }
 
-// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. It fails
-// like AppendDeclareExchange.
+// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The
+// function returns an error if the arguments can't be encoded, like AppendDeclareExchange.
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))
@@ -236,9 +237,9 @@ func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	return appendTable(dst, d, q.Arguments)
 }
 
-// AppendDeleteQueue removes a queue and its bindings from the registry. A nonzero id must match,
-// which protects a queue that was declared again under the same name. The caller must check
-// if-unused and if-empty.
+// AppendDeleteQueue removes a queue and its bindings from the registry. If id is not 0, it must be
+// the queue's ID. This protects a queue that was declared again under the same name. The caller
+// must check if-unused and if-empty.
 func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
 	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(id))
@@ -256,9 +257,9 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 	return appendTable(dst, d, b.Arguments)
 }
 
-// AppendDeleteVolatile deletes a broker's volatile queues, except those declared in the given boot.
-// No real boot is 0, so 0 deletes all. Brokers write deleteQueue instead, since this op misses
-// queues (see Queue.Volatile). O(queues).
+// AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
+// boot (one run of the broker). No real boot has the number 0, so 0 deletes them all. Brokers use
+// AppendDeleteQueue instead, because this op misses some queues (see Queue.Volatile). O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }

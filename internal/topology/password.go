@@ -12,8 +12,8 @@ import (
 const (
 	// guestPassword is the well-known default password of the user guest.
 	guestPassword = "guest"
-	// guestSalt is constant, so that every cluster begins with the same state. A random
-	// salt would protect nothing.
+	// guestSalt is constant, so that every cluster begins with the same state. A random salt would
+	// protect nothing, because the password is public.
 	guestSalt = "mirrormq"
 )
 
@@ -57,8 +57,9 @@ func (h Hashing) hash(salt []byte, password string) []byte {
 	return sum.Sum(slices.Clone(salt))
 }
 
-// VerifyPassword reports whether the named user has this password. An empty one never matches, as
-// in RabbitMQ. It computes one hash (under a microsecond), even if there is no such user.
+// VerifyPassword reports whether the named user has this password. An empty password never matches,
+// as in RabbitMQ. VerifyPassword computes one hash (under a microsecond), even if there is no such
+// user.
 func (s *State) VerifyPassword(name, password string) bool {
 	var (
 		is  []byte

@@ -17,16 +17,17 @@ import (
 //
 //  1. putPolicy or deletePolicy is applied, on every broker.
 //  2. followPolicies lists the affected queues in Effects.QueuesConfigured.
-//  3. Package metadata passes them to their groups. Their new settings come from Queue.Argument,
-//     which merges each declared argument with the policy's value.
+//  3. Package metadata passes these queues to their groups. Each queue's new settings come from
+//     Queue.Argument, which merges each declared argument with the policy's value.
 //  4. The group's leader (package queuegroup) proposes the settings, and queue/policy.go applies
 //     them.
 
-// Policy gives arguments to the queues and exchanges of a vhost whose names match a pattern. At
-// most one policy and one operator policy apply to each object; the highest priority wins.
+// Policy gives arguments to those queues and exchanges of a vhost that have a name matching Pattern.
+// At most one policy and one operator policy apply to each object; the highest priority wins.
 type Policy struct {
 	Vhost, Name string
-	// Operator marks an operator policy. If both policies set a limit, the smaller one applies.
+	// Operator marks an operator policy. If a policy and an operator policy set the same limit, the
+	// smaller value applies.
 	Operator   bool
 	Pattern    string // in the syntax of pattern.Matcher
 	ApplyTo    string // "all", "queues", "exchanges", "classic_queues", "quorum_queues" or "streams"
@@ -86,7 +87,7 @@ func (p *policy) appliesTo(queueType string) bool {
 type policies struct {
 	byKey  map[policyKey]*policy
 	index  policyIndex
-	merged map[[2]*policy]*Applied // cache of merge, by policy and operator policy
+	merged map[[2]*policy]*Applied // caches the results of merge, by policy and operator policy
 }
 
 // put adds a policy. It returns the replaced policy of the same name, if any.
@@ -110,8 +111,8 @@ func (ps *policies) remove(key policyKey) *policy {
 	return removed
 }
 
-// of returns the policies that apply to a queue, or to an exchange if queueType is "". It returns
-// nil if none apply.
+// The method "of" returns the policies that apply to a queue, or to an exchange if queueType is "".
+// It returns nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {
@@ -158,8 +159,8 @@ func smaller(a, b any) any {
 	return a
 }
 
-// Policies returns the policies that currently apply to the queue, or nil. Unlike the rest of the
-// record, they can change. It is safe to call from any goroutine.
+// Policies returns the policies that currently apply to the queue, or nil. Unlike the other fields
+// of a Queue, the policies can change. Policies is safe to call from any goroutine.
 func (q *Queue) Policies() *Applied {
 	if q.policies == nil {
 		return nil
@@ -212,8 +213,8 @@ func (s *State) policyChanged(p *policy) {
 	s.changedPolicies[p.Vhost].add(p)
 }
 
-// followPolicies updates the queues and exchanges that the changed policies match. It runs
-// after a series of ops, so that an import of many policies visits each name once.
+// followPolicies updates the queues and exchanges whose names match a changed policy. It runs once
+// after a series of ops, so that an import of many policies visits each name only once.
 func (s *State) followPolicies(fx *Effects) {
 	before := len(fx.QueuesConfigured)
 	for vhost, changed := range s.changedPolicies {

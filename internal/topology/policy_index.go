@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pattern"
 )
 
-// maxLiteral is the most bytes of a pattern's literal that a policyIndex uses. It bounds the
-// number of look-ups for each byte of a name.
+// maxLiteral is the maximum length of a literal in a policyIndex, in bytes. It bounds the number of
+// look-ups for each byte of a name.
 const maxLiteral = 32
 
 // policyIndex finds the policies for a name without trying every pattern. It files each policy
@@ -26,8 +26,8 @@ func comparePolicies(a, b *policy) int {
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), strings.Compare(a.Name, b.Name))
 }
 
-// literalOf returns a pattern's index key. It keeps only the end of a long literal, because names
-// often share a prefix.
+// literalOf returns the literal under which a pattern is indexed. It keeps only the end of a long
+// literal, because names often share a prefix.
 func literalOf(m *pattern.Matcher) string {
 	text := m.Literal()
 	return text[max(0, len(text)-maxLiteral):]

@@ -16,15 +16,15 @@ type queue struct {
 	arguments   arguments
 	// policyLength is the max-length that a policy sets, 0 for none.
 	policyLength int
-	// letters is the queue that receives its dead letters, or nil.
+	// The field "letters" is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
-	// consumed means that the queue has delivered a message. expiring means that TTLs will remove
-	// messages from it or add dead letters to it.
+	// "consumed" means that the queue has delivered a message. "expiring" means that TTLs will remove
+	// messages from the queue or add dead letters to it.
 	consumed, expiring bool
 }
 
-// stored is a message that waits in a queue.
+// A stored value is a message that waits in a queue.
 type stored struct {
 	amqp091.Publishing
 	exchange, key string
@@ -112,8 +112,8 @@ func (q *queue) expire(now time.Time) {
 	}
 }
 
-// state returns the queue's entry for the manifest. killed means that the brokers did not stop
-// cleanly, so they don't know which messages consumers held.
+// state returns the queue's entry for the manifest. The argument "killed" means that the brokers
+// did not stop cleanly, so they don't know which messages consumers held.
 func (q *queue) state(killed bool) queueState {
 	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}
 	for _, m := range q.messages {
@@ -129,7 +129,8 @@ func (q *queue) state(killed bool) queueState {
 	return state
 }
 
-// copied returns a deep copy of queues that refer to one another.
+// The function "copied" returns a deep copy of the queues. Where a queue refers to its dead-letter
+// queue, the copy refers to the copy of that queue.
 func copied(queues []*queue) []*queue {
 	copies := make(map[*queue]*queue)
 	var all []*queue

@@ -24,7 +24,7 @@ func (w *writer) command(args ...string) {
 	}
 }
 
-// moved relocates a queue with messages to another group.
+// The method "moved" declares a queue, fills it, and relocates it to another group.
 func (w *writer) moved(name string) {
 	q := w.declare("/", name, arguments{}, nil)
 	w.publishSome(q, 4)
@@ -34,7 +34,7 @@ func (w *writer) moved(name string) {
 	w.publishSome(q, 1)
 }
 
-// restored deletes a queue and restores it from a backup.
+// The method "restored" declares and fills a queue, deletes it, and restores it from a backup.
 func (w *writer) restored(name string) {
 	w.publishSome(w.declare("/", name, arguments{}, nil), 3)
 	file := filepath.Join(w.t.TempDir(), "backup")
@@ -64,7 +64,7 @@ func (w *writer) join(name, backbone string) *launch.Broker {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(b.Kill)
-	w.command("set", "copies", "2") // This changes nothing, and waits until the groups have moved.
+	w.command("set", "copies", "2") // There are 2 copies already. The command only waits until the groups have moved.
 	return b
 }
 
@@ -85,8 +85,8 @@ func (w *writer) grow() {
 	w.command("move", "group", "2", "b3", "b2")
 }
 
-// killWithDeadLetters kills the cluster that grow has built. At that moment, dead letters are
-// waiting to enter a group that has no leader.
+// killWithDeadLetters kills the cluster that writer.grow has built. At that moment, dead letters
+// are waiting to enter a group that has no leader.
 func (w *writer) killWithDeadLetters() {
 	letters := w.declare("/", "letters.awaited", arguments{}, nil)
 	q := w.declare("/", "letters.waiting", arguments{"x-max-length": 2}, letters)
@@ -97,6 +97,6 @@ func (w *writer) killWithDeadLetters() {
 	w.brokers.Brokers[2].Kill()
 	w.running = slices.Delete(w.running, 2, 3)
 	w.publishSome(q, 3)
-	letters.consumed = true // A later release can't know whether they were published, and may flag them.
+	letters.consumed = true // A later release can't know whether the dead letters were published, and may mark them as redelivered.
 	w.kill()
 }

@@ -19,7 +19,7 @@ type reader struct {
 	manifest *manifest
 	cluster
 	queues []queueState
-	// connections is keyed by broker and vhost.
+	// connections is indexed by broker, and then keyed by vhost.
 	connections []map[string]*amqp091.Connection
 }
 
@@ -47,7 +47,7 @@ func (r *reader) goOn(c cluster) {
 		return
 	}
 	// When brokers stop together, the last ones have no majority left to record that their clients
-	// hold no messages.
+	// hold no messages. Any message may therefore be marked as redelivered after the restart.
 	for _, q := range r.queues {
 		for i := range q.Messages {
 			if m := &q.Messages[i]; m.Redelivered == "no" {
@@ -138,8 +138,8 @@ func asText(t *testing.T, m message) string {
 	return string(text)
 }
 
-// declareAgain redeclares everything, which fails if the broker has different arguments. It also
-// checks that the queues in Gone don't exist.
+// declareAgain redeclares all exchanges and queues. A declaration fails if the broker has stored
+// different arguments. declareAgain also checks that the queues in manifest.Gone don't exist.
 func (r *reader) declareAgain() {
 	r.t.Helper()
 	for _, x := range r.manifest.Exchanges {
@@ -195,7 +195,8 @@ func (r *reader) logIn() {
 	}
 }
 
-// retry publishes each producer's sequences: duplicates, new ones, and ones that are too old.
+// retry publishes three kinds of sequence numbers for each producer: duplicates, new numbers, and
+// numbers that are too old.
 func (r *reader) retry() {
 	r.t.Helper()
 	for i, p := range r.manifest.Producers {
@@ -219,12 +220,12 @@ func (r *reader) retry() {
 	}
 }
 
-// follow publishes along every route.
+// follow publishes a message along every route in the manifest.
 func (r *reader) follow() {
 	r.t.Helper()
 	for i, one := range r.manifest.Routes {
 		if !publish(r.t, r.confirming(i%len(r.amqp), one.Vhost), one.Exchange, one.Key, one.probe()) {
-			r.t.Errorf("publish to %s with %q was nacked", one.Exchange, one.Key)
+			r.t.Errorf("publish to %s with the key %q was nacked, want a confirm", one.Exchange, one.Key)
 		}
 		for _, name := range one.To {
 			q := r.queue(one.Vhost, name)
@@ -285,7 +286,8 @@ func (r *reader) giveBackTooOften(q *queueState) {
 	q.Messages = q.Messages[1:]
 }
 
-// takeTurns attaches two consumers to a queue with a single active consumer.
+// takeTurns attaches two consumers to a queue that has x-single-active-consumer. It checks that the
+// second consumer gets messages only after the first has left.
 func (r *reader) takeTurns(q *queueState) {
 	r.t.Helper()
 	first, second := r.channel(0, q.Vhost), r.channel(len(r.amqp)-1, q.Vhost)

@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	// shortTTL must expire after the writing brokers exit and before the data set is opened.
+	// shortTTL, in milliseconds, must expire after the brokers that write a data set exit, and before
+	// other brokers open that data set.
 	shortTTL = 45_000
 	longTTL  = 3_600_000
 	// longestTTL is the highest expiration that a message can have, in milliseconds.
 	longestTTL = 1<<32 - 1
 )
 
-// fill exercises every feature that a broker stores on disk. The argument life identifies one run
-// of the brokers, and prefixes all names. The first run's data ends up in checkpoints, the rest in
-// the log.
+// fill exercises every feature that a broker stores on disk. The argument "life" identifies one run
+// of the brokers, and is the prefix of all names. The first run's data ends up in checkpoints, and
+// the data of later runs stays in the log.
 func (w *writer) fill(life string) {
 	w.t.Helper()
 	w.properties(life + ".properties")
@@ -57,7 +58,7 @@ func (w *writer) goOn() {
 	}
 }
 
-// declare declares a durable queue. Its dead letters go to the queue letters, unless that is nil.
+// declare declares a durable queue. Its dead letters go to the queue "letters", unless that is nil.
 func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue {
 	w.t.Helper()
 	if letters != nil {
@@ -71,11 +72,11 @@ func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue
 	return q
 }
 
-// publish publishes a message that all the given queues receive.
+// publish publishes one message, and adds it to the model of each of the given queues.
 func (w *writer) publish(exchange, key string, p amqp091.Publishing, to ...*queue) {
 	w.t.Helper()
 	if !publish(w.t, w.channel(to[0].vhost), exchange, key, p) {
-		w.t.Fatalf("publish to %q with %q was nacked", exchange, key)
+		w.t.Fatalf("publish to %q with the key %q was nacked, want a confirm", exchange, key)
 	}
 	now := time.Now()
 	for _, q := range to {
@@ -90,8 +91,8 @@ func (w *writer) publishSome(q *queue, n int) {
 	}
 }
 
-// ack acks the first n messages of a queue in a transaction, so that the commit proves that they
-// are gone.
+// ack acks the first n messages of a queue. It uses a transaction, because the reply to the commit
+// proves that the messages are gone.
 func (w *writer) ack(q *queue, n int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
@@ -276,8 +277,8 @@ func (p producer) numbered(sequence int64) amqp091.Publishing {
 }
 
 func (w *writer) consumers(life string) {
-	// The locator keeps the queue in its group. If the queue moved, its consumer would hold more
-	// messages.
+	// The locator argument prevents the cluster from relocating the queue to another group. If the
+	// queue were relocated, its consumer would hold more messages than the model expects.
 	locators := map[string]string{"classic": "x-queue-master-locator", "quorum": "x-queue-leader-locator"}
 	for _, kind := range []string{"classic", "quorum"} {
 		q := w.declare("/", life+".consumed."+kind, arguments{"x-queue-type": kind, locators[kind]: "client-local"}, nil)
@@ -361,7 +362,8 @@ func (w *writer) routes(life string) {
 	}
 }
 
-// furtherKeys routes a message by CC and BCC. Consumers see CC only.
+// furtherKeys routes a message by the extra routing keys in its CC and BCC headers. Consumers see
+// only the CC header.
 func (w *writer) furtherKeys(life string) {
 	var to []*queue
 	for _, way := range []string{"key", "cc", "bcc"} {
@@ -411,7 +413,8 @@ func (w *writer) users(life string) {
 	w.publishSome(w.declare(vhost, life+".orders", arguments{}, nil), 2)
 }
 
-// expirations must run last, since none of its messages may expire before the brokers exit.
+// The method "expirations" publishes messages with a TTL. It must run last, because none of these
+// messages may expire before the brokers exit.
 func (w *writer) expirations(life string) {
 	w.outlived = time.Now().Add(shortTTL * time.Millisecond)
 	for _, ttl := range []struct {
@@ -438,8 +441,8 @@ func (w *writer) expirations(life string) {
 	}
 }
 
-// pass publishes and acks the given number of MiB. It continues until every broker's log has a
-// sealed segment, and therefore a side index.
+// pass publishes and acks at least the given number of MiB. It continues until every broker's log
+// has a sealed segment, and therefore an index file for that segment.
 func (w *writer) pass(name string, mebibytes int) {
 	w.t.Helper()
 	q := w.declare("/", name, arguments{}, nil)

@@ -19,8 +19,8 @@ import (
 // object is a JSON object.
 type object = map[string]any
 
-// setting is a value that an operator has set. A GET of Path returns these fields, in an object or
-// in a list of one object.
+// setting is a value that an operator has set. A GET of Path must return Fields, either in an object
+// or in a list that holds one object.
 type setting struct {
 	Path   string `json:"path"`
 	Fields object `json:"fields"`
@@ -33,7 +33,8 @@ func (w *writer) set(path string, fields object) {
 	w.manifest.Settings = append(w.manifest.Settings, setting{path, fields})
 }
 
-// policies limits the length of one queue by a policy, and of another by an operator's policy.
+// The method "policies" limits the length of one queue by a policy, and the length of another queue
+// by an operator policy.
 func (w *writer) policies(life string) {
 	policy := func(q *queue, definition object) object {
 		return object{"pattern": `^(?!amq\.)` + regexp.QuoteMeta(q.name) + "$", "apply-to": "queues", "priority": 3, "definition": definition}
@@ -50,10 +51,11 @@ func (w *writer) policies(life string) {
 	api, path := w.http(w.running[0]), "/api/policies/%2F/deleted"
 	call(w.t, "PUT", api, path, policy(freed, object{"max-length": 2}), nil)
 	call(w.t, "DELETE", api, path, nil, nil)
-	w.publishSome(freed, 2) // The deletion takes effect a moment later, so only goOn exceeds the limit.
+	w.publishSome(freed, 2) // The deletion takes effect a moment later, so stay within the old limit here. writer.goOn exceeds it.
 }
 
-// settings sets limits, topic permissions and parameters for the vhost and users of writer.users.
+// The method "settings" sets limits, topic permissions and parameters for the vhost and the users
+// that writer.users created.
 func (w *writer) settings(life string) {
 	vhost, name := url.PathEscape(life+"/shop"), life+"-shop"
 	limit := func(path, kind string, value int) {
@@ -73,7 +75,8 @@ func (w *writer) settings(life string) {
 	w.manifest.user("guest").Permissions[life+"-typed"] = all
 }
 
-// importedUsers imports users with RabbitMQ's other password hashes, and a lookahead in their permissions.
+// importedUsers imports users whose passwords are hashed with RabbitMQ's other algorithms, MD5 and
+// SHA-512. Their permissions contain a regular expression with a lookahead.
 func (w *writer) importedUsers(life string) {
 	const salt = "salt"
 	api, may := w.http(w.running[0]), permission{`^(?!amq\.).*`, ".*", ".*"}
@@ -132,7 +135,8 @@ func signIn(t *testing.T, address string) string {
 	return ""
 }
 
-// compareSettings asks every broker for the settings and the session key, and tries the limits.
+// compareSettings asks every broker for the settings and the session key. It also checks that the
+// vhosts' queue limits are enforced.
 func (r *reader) compareSettings() {
 	r.t.Helper()
 	for _, address := range r.http {

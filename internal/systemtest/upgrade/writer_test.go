@@ -36,7 +36,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w := newWriter(t, 1)
 		w.fill("first")
 		w.pass("much", 60)
-		w.stop(0) // Only entries below a checkpoint are compacted.
+		w.stop(0) // Stopping writes a checkpoint. Only entries below a checkpoint are compacted.
 		w.start()
 		w.pass("more", 10)
 		w.stop(0)
@@ -53,7 +53,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
 		w.fill("first")
-		w.stop(2) // This broker's clients hold messages, which the remaining majority records.
+		w.stop(2) // This broker's clients hold messages. The other two brokers, a majority, record their requeue.
 		w.stop(0, 1)
 		w.start()
 		w.replace(2) // This broker gets checkpoints, since the others' logs no longer reach back to the start.
@@ -63,7 +63,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.goOn()
 		w.fill("second")
 		w.stop(2)
-		w.goOn() // The third broker will have to catch up on this.
+		w.goOn() // The third broker misses these changes, and will have to catch up.
 		w.agree()
 		w.kill()
 		w.mustHaveCheckpoints()
@@ -92,7 +92,7 @@ type writer struct {
 
 	manifest manifest
 	queues   []*queue
-	// outlived is the earliest expiry among the messages that must outlive the brokers.
+	// The field "outlived" is the earliest expiry time of the messages that must outlive the brokers.
 	outlived time.Time
 	ended    time.Time
 }
@@ -212,7 +212,7 @@ func (w *writer) http(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[i].Config.HTTPPort)
 }
 
-// on returns the channel for a vhost on a broker.
+// The method "on" returns the channel for a vhost on a broker.
 func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	w.t.Helper()
 	name := fmt.Sprint(broker, vhost)
@@ -226,7 +226,7 @@ func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	return w.channels[name]
 }
 
-// channel returns the channel for a vhost on the next broker in turn.
+// channel returns the channel for a vhost. Successive calls rotate through the running brokers.
 func (w *writer) channel(vhost string) *amqp091.Channel {
 	w.t.Helper()
 	w.turn++
@@ -255,7 +255,8 @@ func (w *writer) agree() {
 	})
 }
 
-// keep saves the data set, after checking with the released binary that it matches the manifest.
+// keep saves the data set. It first checks, with the released binary, that the data set matches
+// the manifest.
 func (w *writer) keep(name string, killed bool) {
 	w.t.Helper()
 	if !w.outlived.IsZero() && !w.ended.Before(w.outlived) {
@@ -302,7 +303,8 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected returns the state of the queues at Ended + soon, and the changes by Ended + later.
+// The method "expected" returns the state of all queues at the time w.ended.Add(soon). It also
+// returns the state at w.ended.Add(later) of the queues that change between the two times.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
 	for _, q := range queues {
@@ -335,13 +337,14 @@ func (w *writer) mustHaveCheckpoints() {
 	} {
 		for i, b := range w.manifest.Brokers {
 			if found, err := filepath.Glob(filepath.Join(w.brokers.Brokers[i].Config.DataDir(), pattern)); err != nil || len(found) == 0 {
-				w.t.Errorf("%s has no %s: %v", b, pattern, err)
+				w.t.Errorf("broker %s has no file that matches %s (error: %v), want at least one", b, pattern, err)
 			}
 		}
 	}
 }
 
-// check runs the released binary on the data, compares it with the manifest, and restores the data.
+// check runs the released binary on the data set and compares the brokers' content with the
+// manifest. It then restores the data directories from the copy in "data".
 func (w *writer) check(data string) {
 	w.t.Helper()
 	w.start()

@@ -71,7 +71,7 @@ func newWindows(t *testing.T) *windows {
 			t.Fatal(err)
 		}
 	}
-	// Go gets its random numbers from this library, which Wine lacks in Debian 12.
+	// Go gets its random numbers from this library. The Wine of Debian 12 does not have it.
 	random := filepath.Join(system, "bcryptprimitives.dll")
 	if _, err := os.Stat(random); errors.Is(err, fs.ErrNotExist) {
 		if err := os.WriteFile(random, forwarder(filepath.Base(random), "ProcessPrng", "ADVAPI32.SystemFunction036"), 0o600); err != nil {
@@ -79,7 +79,7 @@ func newWindows(t *testing.T) *windows {
 		}
 	}
 	t.Cleanup(func() {
-		for _, do := range []string{"-k", "-w"} { // Kill the server and wait for it, since it writes to home.
+		for _, do := range []string{"-k", "-w"} { // Kill Wine's server and wait for it, since it writes to w.home.
 			stop := exec.Command(server, do)
 			stop.Env = w.environment()
 			_ = stop.Run() // Fails if the server has already exited.
@@ -101,7 +101,7 @@ func (w *windows) command(args ...string) *exec.Cmd {
 // dataThere returns the Windows path of the data directory. Wine maps Z: to the root directory.
 func (w *windows) dataThere() string { return "Z:" + strings.ReplaceAll(w.data, "/", `\`) }
 
-// forwarder builds a DLL whose only export forwards to a function of another DLL.
+// forwarder builds a DLL with a single export. That export forwards to a function of another DLL.
 func forwarder(library, function, target string) []byte {
 	const header, page = 0x200, 0x1000 // the offsets of the only section in the file and in memory
 	const tables = 40 + 4 + 4 + 2      // the directory, and its lists of addresses, names and ordinals

@@ -105,7 +105,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// interrupt sends SIGINT, which Wine delivers as Ctrl-C. A program that doesn't handle it exits
+// interrupt sends SIGINT, which Wine delivers as Ctrl-C. A program that doesn't handle Ctrl-C exits
 // with an error.
 func (b *broker) interrupt(t *testing.T) {
 	t.Helper()

@@ -21,7 +21,7 @@ import (
 // Authority signs a test's certificates. They are valid for an hour, and their files
 // are deleted after the test.
 type Authority struct {
-	CAFile string // its own certificate, PEM
+	CAFile string // the path of the authority's own certificate, in PEM format
 
 	t      testing.TB
 	dir    string
@@ -45,14 +45,14 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Issue creates a server and client certificate with the given common name. It fails the test on
-// error.
+// Issue creates one certificate that both servers and clients can use, with the given common name.
+// It fails the test on error.
 func (a *Authority) Issue(name string) Certificate {
 	a.t.Helper()
 	return a.IssueUntil(name, time.Now().Add(time.Hour))
 }
 
-// IssueUntil is like Issue, but the certificate is valid for the two hours before end.
+// IssueUntil is like Issue, but the certificate is valid for the two hours before the time "end".
 func (a *Authority) IssueUntil(name string, end time.Time) Certificate {
 	a.t.Helper()
 	return a.issue(name, &x509.Certificate{

@@ -49,7 +49,7 @@ func (s *Server) Set(name, address string) error {
 	return err
 }
 
-// Resolver returns a resolver that queries this server instead of the system's.
+// Resolver returns a resolver that queries this server instead of the system's DNS servers.
 func (s *Server) Resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", s.socket.LocalAddr().String())
