@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// way names one direction of a class between two brokers, over all its generations.
+// way identifies one direction of a class's link between two brokers, over all generations of the link.
 type way struct {
 	class    Class
 	from, to string
@@ -20,8 +20,8 @@ type ledger struct {
 	mu      sync.Mutex
 	next    map[way]uint64
 	last    map[way]uint64          // last number that arrived
-	missing map[way]map[uint64]bool // accepted numbers above last; true if a loss was reported
-	skipped map[way]map[uint64]bool // accepted numbers below last that were lost without a report
+	missing map[way]map[uint64]bool // accepted numbers above the last one that arrived; true if a loss was reported
+	skipped map[way]map[uint64]bool // accepted numbers below the last one that arrived, lost without a report
 	mayGap  map[way]bool            // the receiver got a LinkReset, or has just started
 
 	faults                             []string
@@ -99,7 +99,7 @@ func (l *ledger) heard(at string, h happening) {
 func (l *ledger) arrive(w way, number uint64) {
 	l.arrived++
 	if number <= l.last[w] {
-		l.faults = append(l.faults, fmt.Sprintf("%v: %d came after %d", w, number, l.last[w]))
+		l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived after message %d", w, number, l.last[w]))
 		return
 	}
 	delete(l.missing[w], number)
@@ -121,7 +121,8 @@ func (l *ledger) arrive(w way, number uint64) {
 	l.last[w], l.mayGap[w] = number, false
 }
 
-// excuse marks the messages sent so far as possibly lost, because the sender was notified.
+// excuse marks the messages sent so far as possibly lost. That is allowed once the sender has been
+// told that the link broke.
 func (l *ledger) excuse(w way) {
 	l.excused += len(l.skipped[w])
 	delete(l.skipped, w)

@@ -18,7 +18,7 @@ const warnInterval = 30 * time.Second
 // awaitAddress waits until the host name in the listen address resolves to this machine. DNS may
 // lag when many machines start at once or get new addresses.
 func awaitAddress(ctx context.Context, address string, logger *slog.Logger) error {
-	host, _, _ := net.SplitHostPort(address) // It was validated.
+	host, _, _ := net.SplitHostPort(address) // The address has already been validated.
 	warned := time.Time{}
 	for {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)

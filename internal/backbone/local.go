@@ -21,10 +21,10 @@ const (
 	reconnectWait = 50 * time.Millisecond
 	// handshakeTime bounds the handshake.
 	handshakeTime = 10 * time.Second
-	// readBytes is the size of one read; the server writes no more at once.
+	// readBytes is the size of one read. The server never writes more than this at once.
 	readBytes = 64 << 10
-	// batchBytes bounds the small items that are copied together for one write. A write
-	// costs two switches between goroutines, as much as copying 8 KiB.
+	// batchBytes bounds the total size of the small items that are copied together for one write. A
+	// write costs two switches between goroutines, which take as long as copying 8 KiB.
 	batchBytes = 16 << 10
 )
 
@@ -42,20 +42,21 @@ var (
 	errProtocol     = errors.New("backbone: unexpected message from the embedded server")
 )
 
-// local is one class's connection to the embedded server, a minimal NATS client. nats.go passes
-// outgoing messages through one extra goroutine and incoming messages through two, with a copy each
-// time. Here the writer's goroutine writes to the server's pipe, and the reader's goroutine calls
-// the handler. A frame is copied twice: into the server and out of it.
+// local is one class's connection to the embedded server, a minimal NATS client. It replaces nats.go,
+// which passes outgoing messages through one extra goroutine and incoming messages through two, with
+// a copy each time. With local, the writer's goroutine writes to the server's pipe, and the reader's
+// goroutine calls the handler. A frame is copied only twice: into the server and out of it.
 //
-// It speaks the client protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
+// local speaks the client protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
 // PUB, MSG and HMSG, PING and PONG.
 type local struct {
 	c *conn
 
-	// pending buffers the items for the next write. line is a buffer for a PUB line. Only the
-	// writer's goroutine uses them.
+	// The field "pending" buffers the items for the next write, and "line" is a buffer for a PUB line.
+	// Only the writer's goroutine uses them.
 	pending, line []byte
-	// requests is the prefix that marks a join request's line; nil if this connection gets none.
+	// requests is the prefix that marks a join request's line. It is nil if this connection receives no
+	// join requests.
 	requests []byte
 
 	stop chan struct{}
@@ -183,7 +184,7 @@ func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User) err
 	}
 }
 
-// readLine returns a line without its end. It is valid until the next read.
+// readLine returns a line without its line ending. The result is valid until the next read.
 func readLine(r *bufio.Reader) ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if err != nil {
@@ -229,7 +230,8 @@ func payloadSize(rest []byte) (int, error) {
 	return size, nil
 }
 
-// message handles a frame. The rest of its line has subject, id and size.
+// message handles a MSG that carries a frame. The argument "rest" is the remainder of the MSG line:
+// subject, subscription id and size.
 func (l *local) message(r *bufio.Reader, rest []byte) error {
 	size, err := payloadSize(rest)
 	if err != nil {
@@ -272,8 +274,8 @@ func (l *local) request(r *bufio.Reader, line string, size int) error {
 	return err
 }
 
-// messageWithHeaders handles a message with headers: subject, id, size of the headers,
-// total size. Only the server sends them, to say that there were no responders.
+// messageWithHeaders handles an HMSG, whose line has the subject, the id, the size of the headers and
+// the total size. Only the server sends such messages, to report that there were no responders.
 func (l *local) messageWithHeaders(r *bufio.Reader, rest []byte) error {
 	fields := bytes.Fields(rest)
 	if len(fields) < 4 {
@@ -298,8 +300,8 @@ func (l *local) messageWithHeaders(r *bufio.Reader, rest []byte) error {
 	return nil
 }
 
-// publish writes an item or buffers it for flush. A frame whose buffer has space for the PUB line
-// is written without copying.
+// publish writes an item, or buffers it until the next flush. A frame whose buffer has space for the
+// PUB line is written without copying.
 func (l *local) publish(i item) error {
 	l.mu.Lock()
 	pipe := l.mu.pipe

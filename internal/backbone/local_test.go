@@ -12,7 +12,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// The test makes the embedded server close every client, as it does when one reads nothing for 10 s.
+// The test makes the embedded server close every client, as the server does when a client reads
+// nothing for 10 s.
 func TestLocalClientReconnects(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)

@@ -13,7 +13,7 @@ const (
 	aloneTick  = time.Second            // replaces tickEvery while there are no peers
 	helloEvery = 100 * time.Millisecond
 	lateAfter  = 250 * time.Millisecond // a tick this late means that the process was paused
-	deadAfter  = 3 * time.Second        // a link closed this long is dead; a route reconnects in 1 s
+	deadAfter  = 3 * time.Second        // a link that stays closed for this long is dead; a route reconnects in 1 s
 )
 
 // event reports a change of a peer to the membership's goroutine.
@@ -44,16 +44,16 @@ const (
 type membership struct {
 	b        *Backbone
 	events   chan event
-	leave    chan chan struct{} // each is closed once all live peers have acked the leave
+	leave    chan chan struct{} // each channel sent here is closed once all live peers have acked the leave
 	removals chan removal
 	stop     chan struct{}
 	done     chan struct{}
 
 	peers        [maxBrokers]peer      // by broker number; this broker's is unused
-	paths        [maxBrokers]*peerPath // by broker number; created lazily by path
+	paths        [maxBrokers]*peerPath // by broker number; created lazily by the method path
 	leaving      chan struct{}
 	leaveUnacked map[uint8]bool // peers that have not answered this broker's leave
-	helloSlot    int64          // the multiple of helloEvery in which all peers were last sent a hello
+	helloSlot    int64          // the time slot (of length helloEvery) in which all peers were last sent a hello
 	hellos       int            // rounds of hellos so far
 }
 
@@ -121,8 +121,9 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy gives a CPU-starved broker the longer timeouts of a broker that has just paused twice.
-// Other threads may wait long for a processor even while the ticks are nearly on time.
+// markBusy is called while this broker is starved of CPU. It applies the longer timeouts that a broker
+// gets after it has just paused twice. They are needed because other threads may wait long for a
+// processor even while the ticks are nearly on time.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
 		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
@@ -228,9 +229,10 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	return interval
 }
 
-// checkLinks marks a peer as down while any class's link to it is dead, even though its hellos
-// arrive. Otherwise users of that class would wait forever. The peer may not have noticed, so its
-// messages are still accepted. Attempts to open the links continue.
+// checkLinks marks a peer as down while the link of any class to that peer is dead, even though the
+// peer's hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
+// not have noticed the dead link, so its messages are still accepted. Attempts to open the links
+// continue.
 func (m *membership) checkLinks(n uint8, now time.Time) {
 	closed, longest := 0, time.Duration(0)
 	var class Class
@@ -271,8 +273,8 @@ func (m *membership) beatAll() {
 	}
 }
 
-// hello sends a hello to one peer, with beat attached if the peer is up. Each peer gets a separate
-// publish, so that the embedded server can report "no responders" immediately.
+// hello sends a hello to one peer, with the payload "beat" attached if the peer is up. Each peer gets
+// a separate publish, so that the embedded server can report "no responders" immediately.
 func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {
 		return
@@ -310,7 +312,7 @@ func (m *membership) leaveAll() {
 	}
 }
 
-// leaveAcked records that a peer knows of the planned stop, or is down itself.
+// leaveAcked records that a peer knows of the planned stop, or that the peer is down.
 func (m *membership) leaveAcked(n uint8) {
 	if m.leaving != nil {
 		delete(m.leaveUnacked, n)

@@ -119,7 +119,7 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string
 	}
 }
 
-// The server keeps dialing after a refused login.
+// The server keeps dialing by itself after a refused login, so the backbone need not redial.
 func TestRefusedLoginTriggersNoRedial(t *testing.T) {
 	t.Parallel()
 	c, domain := newNamedCluster(t, 2)
@@ -173,7 +173,7 @@ func TestStartWaitsForItsHostNameToResolve(t *testing.T) {
 		waits.await(t)
 		cancel()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
-			t.Errorf("with the name resolving to %q, Start returned %v, want context.Canceled", leadsTo, err)
+			t.Errorf("with the name resolving to %q, awaitAddress returned %v, want context.Canceled", leadsTo, err)
 		}
 	}
 	named(t, domain, "127.0.0.1")

@@ -26,18 +26,18 @@ import (
 // This file holds all code that relies on internals of nats-server 2.15. The tests run the real
 // server, and fail if another version changes these log texts or behaviors.
 //
-//  1. serverLogger reads log texts. No callback or event reports a closed or refused route. Without
-//     the text, a killed leader would be noticed only with the next hello, up to 100 ms later.
+//  1. serverLogger reads log texts, because no callback or event reports a closed or refused route.
+//     Without them, a killed leader would be noticed only with the next hello, up to 100 ms later.
 //     Test: TestTheServerLogsClosedAndRefusedRoutes.
-//  2. watchRoutes restarts the server if it keeps a dead route. No call removes such a route.
+//  2. watchRoutes restarts a server that keeps a dead route, because no API call removes such a route.
 //     Test: TestDeadRegisteredRouteIsReplaced.
-//  3. watchDials finds brokers that the server has stopped dialing, which it does not report.
+//  3. watchDials finds "forgotten" brokers: the server has stopped dialing them, and doesn't report it.
 //     Test: TestPeerIsRedialedAfterStaleDNSAnswers.
-//  4. route speaks the protocol between servers, because a broker's backbone address accepts no
-//     other. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
+//  4. route speaks the protocol between servers, because a broker's backbone address accepts no other
+//     protocol. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
 
-// serverLogger forwards the embedded server's log lines. Most repeat the backbone's own, so they
-// get level debug. It also watches for closed routes, which the server reports only in its log.
+// serverLogger forwards the embedded server's log lines. Most repeat what the backbone itself logs, so
+// they get the debug level. It also watches for closed routes, which the server reports only in its log.
 type serverLogger struct {
 	logger    *slog.Logger
 	routeLost func()
@@ -108,8 +108,8 @@ const (
 	// paused broker that is about to be redialed looks forgotten.
 	routeCheck = 500 * time.Millisecond
 	deadChecks = 4
-	// forgottenChecks gives a busy server 5 s to dial by itself. Redialing closes the routes that
-	// it has rebuilt so far.
+	// forgottenChecks gives a busy server 5 s to dial by itself. The wait is needed because redialing
+	// closes the routes that the server has rebuilt so far.
 	forgottenChecks = 10
 	// idleRouteCheck replaces routeCheck while all peers are up.
 	idleRouteCheck = 2 * time.Second
@@ -179,7 +179,7 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 	}
 	for _, r := range routes.Routes {
 		// Skip the default account's routes, which are unused. Skip Ask's routes too: their names are
-		// never reused.
+		// never reused, so they block no later route.
 		if r.IP == "" && r.Account != "" && !strings.HasPrefix(r.RemoteName, askerName) {
 			dead = append(dead, r)
 		}
@@ -187,8 +187,8 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 	return dead
 }
 
-// restartEmbedded starts another server at the same address. All links break; our own
-// connections find the new server by themselves.
+// restartEmbedded starts a new server at the same address. All links break. This broker's own
+// connections to the server reconnect by themselves.
 func (b *Backbone) restartEmbedded() {
 	listen := b.Addr()
 	b.embedded().Shutdown()
@@ -266,11 +266,11 @@ func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
 // askerName is the prefix of the server name that Ask's routes use.
 const askerName = "asks-to-join-"
 
-// route is a connection to a broker's NATS server that behaves like another server of its cluster
-// (docs.nats.io, "NATS Cluster Protocol"). Ask uses one, for the class Beats only, instead of
+// route is a connection to a broker's NATS server. It behaves like another server of that cluster
+// (docs.nats.io, "NATS Cluster Protocol"). Ask uses a route, for the class Beats only, instead of
 // running a server. This lets Ask wait until the connection is registered before closing it. A
 // connection closed earlier may stay registered forever (see watchRoutes), and the other broker
-// would break all its links to clear it.
+// would have to break all its links to clear that registration.
 type route struct {
 	net.Conn
 	address string
@@ -300,7 +300,7 @@ func openRoute(ctx context.Context, c Config, address string) (*route, error) {
 	return r, nil
 }
 
-// until makes reads and writes fail once ctx ends. Calling release detaches ctx.
+// until makes reads and writes fail once ctx ends. Calling the returned function cancels that.
 func (r *route) until(ctx context.Context) (release func()) {
 	_ = r.SetDeadline(time.Time{})
 	stop := context.AfterFunc(ctx, func() { _ = r.SetDeadline(time.Unix(1, 0)) })
@@ -355,7 +355,7 @@ func (r *route) say(verb string, content any) error {
 }
 
 // flush sends PING and waits for PONG, which proves that the server has processed all earlier
-// lines. Other lines are passed to heard.
+// lines. It passes any other line that it reads to the callback, unless the callback is nil.
 func (r *route) flush(heard func(line []byte)) error {
 	if _, err := io.WriteString(r, "PING\r\n"); err != nil {
 		return err

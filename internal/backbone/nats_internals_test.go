@@ -37,7 +37,7 @@ func dialRoute(t testing.TB, b *Backbone) *routeTo {
 	return r
 }
 
-// await reads until a line begins with a verb.
+// await reads until a line begins with the given verb.
 func (r *routeTo) await(verb string) {
 	r.t.Helper()
 	for line := ""; !strings.HasPrefix(line, verb); {
@@ -79,8 +79,8 @@ func (r *routeTo) register(b *Backbone, id string, class Class) {
 	})
 }
 
-// stoppingLogger blocks a server goroutine when it logs a chosen line about a connection. stops is
-// keyed by the connection's address and the line's text.
+// stoppingLogger blocks a server goroutine when that goroutine logs a chosen line about a connection.
+// The map "stops" is keyed by the connection's address and the line's text.
 type stoppingLogger struct {
 	*serverLogger
 	mu    sync.Mutex
@@ -105,8 +105,9 @@ func (l *stoppingLogger) Debugf(format string, args ...any) {
 	}
 }
 
-// leaveDeadRoute makes b's server close a route connection to the server id between checking and
-// registering it. nats-server 2.15 holds no lock between those steps.
+// leaveDeadRoute opens a route connection to b's server in the name of the server with the given id.
+// It makes b's server close the connection between checking and registering it. nats-server 2.15
+// holds no lock between those steps.
 func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < patience; {
@@ -120,8 +121,8 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 
 // closeUnregistered interleaves three goroutines on one processor. The first holds the server's
 // lock and blocks in the logger. The second waits for the lock to register the connection. When the
-// lock is released, the third takes it first and closes the connection. This can fail, because
-// other goroutines also compete for the lock.
+// lock is released, the third takes it before the second does, and closes the connection. This can
+// fail, because other goroutines also compete for the lock.
 func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -189,7 +190,7 @@ func awaitGoroutines(function string, n int) {
 	}
 }
 
-// Each class has its own route, so the other classes keep working.
+// Each class has its own route, so the other classes keep working while one class's route is dead.
 func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 	for _, class := range []Class{Replication, Beats} {
 		t.Run(class.String(), func(t *testing.T) {
@@ -239,7 +240,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 	}
 }
 
-// A redial closes connections, so one check must not trigger it: the server itself soon dials a
+// A redial closes connections, so a single check must not trigger one. The server itself soon dials a
 // broker that has become reachable again.
 func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	t.Parallel()

@@ -17,10 +17,10 @@ const (
 type outLink struct {
 	state        linkState
 	awaitsReopen bool      // the link broke, and the owner has not called Reopen yet
-	epoch        uint64    // the peer's epoch, while the peer is up
+	epoch        uint64    // the peer's epoch (the id of its process), while the peer is up
 	closed       time.Time // when the link entered linkOpening; kept across failed generations
 
-	// State of the current generation:
+	// A generation of a link lasts until the link breaks. State of the current generation:
 	generation uint32
 	used       bool   // a message was accepted
 	accepted   uint64 // number of the last frame that was accepted
@@ -32,7 +32,7 @@ type outLink struct {
 	queue      fifo[*frame]
 
 	writableDue bool      // ErrFull was returned, so LinkWritable has to follow
-	progress    time.Time // when an ack last reported progress, or when an ack first became due
+	progress    time.Time // when an ack last reported progress, or when the sender began to wait for an ack
 	heard       time.Time // when an ack last came
 }
 
@@ -129,8 +129,8 @@ func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Ref
 	return taken, refusals
 }
 
-// commit numbers the frames. A frame is written at once, with one publish, for all
-// links that allow it, and queued for the others. REQUIRES: mu held.
+// commit numbers the frames. It writes each frame at once, with a single publish, to all links that
+// may write now, and queues the frame for the other links. REQUIRES: mu held.
 func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 	header := make([]byte, 0, 128)
 	targets := make([]target, 0, len(taken))
@@ -141,7 +141,7 @@ func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 			continue
 		}
 		targets = targets[:0]
-		var now uint64 // set of brokers that the frame is written for at once
+		var now uint64 // bit set of the brokers to which the frame is written at once
 		queued := 0
 		for _, n := range taken {
 			l := &o.mu.links[n]
@@ -249,8 +249,8 @@ func (o *outgoing) sendOpen(n uint8, l *outLink) {
 	o.request(n, kindOpen, control{yours: l.epoch, generation: l.generation})
 }
 
-// request writes a control frame behind earlier data. If the receiver is not there,
-// noResponders reports it at once.
+// request writes a control frame after the data written so far. If the receiver is not connected,
+// noResponders reports that at once.
 func (o *outgoing) request(n uint8, k kind, c control) {
 	o.w.ordered(item{
 		subject: o.b.subject(o.class, 1<<n), to: 1 << n, reply: o.b.noRespondersReply(o.class, n),
@@ -318,8 +318,8 @@ func (o *outgoing) reopen(n uint8) {
 	}
 }
 
-// takeWritable reports whether LinkWritable is due: once after a refusal, when
-// half of the window is free. REQUIRES: mu held.
+// takeWritable reports whether Handler.LinkWritable must be called now. That is the case once after
+// a refusal, when half of the window is free. REQUIRES: mu held.
 func (o *outgoing) takeWritable(l *outLink) bool {
 	owes := l.writableDue && !l.awaitsReopen && l.cost-l.consumed <= int64(o.b.config.Window/2)
 	if owes {
@@ -336,9 +336,9 @@ const (
 	lostAfter   = 2 * time.Second        // end the generation if probes go unanswered for this long
 )
 
-// tick repeats opens, probes receivers that do not ack, and ends the generation after lostAfter.
-// late is how long this process was paused; that time does not count toward timeouts. tick reports
-// whether an ack is outstanding.
+// tick repeats the requests to open links, and probes receivers that do not ack. It ends a link's
+// generation if the probes go unanswered for lostAfter. The argument "late" is how long this process
+// was paused; that time does not count toward timeouts. tick reports whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	var lost []uint8
 	o.mu.Lock()
@@ -366,7 +366,7 @@ func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	return busy
 }
 
-// closedFor returns how long a link has been trying to open, and whether it still is.
+// closedFor returns how long a link has been trying to open, and whether it is still trying.
 func (o *outgoing) closedFor(n uint8, now time.Time) (time.Duration, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -2,8 +2,9 @@ package backbone
 
 import "time"
 
-// retireFor is how long an ended epoch is ignored. Buffered frames of a dead process may still
-// arrive after its successor's. The time is limited in case a live epoch was retired by mistake.
+// retireFor is how long an ended epoch is ignored. An epoch identifies one process of a broker, and
+// buffered frames of a dead process may still arrive after the frames of its successor. The time is
+// limited in case a live epoch was retired by mistake.
 const retireFor = 5 * time.Second
 
 // busySilenceFactor multiplies Config.Silence if this process has paused twice within busyFor. On a
@@ -16,7 +17,7 @@ type peer struct {
 	up          bool
 	epoch       uint64 // while up: the epoch of the process that hears this broker
 	incarnation uint64
-	heardAt     time.Time // time of the last hello from epoch (while up) or from seen
+	heardAt     time.Time // time of the last hello from p.epoch that showed that the peer hears this broker
 
 	seen    uint64 // epoch of the last hello that was not ignored
 	seenAt  time.Time
@@ -64,8 +65,8 @@ func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) cha
 		p.heardAt = now
 		return change{}
 	case hearsUs:
-		// Only a process that has heard this broker's epoch is known to be alive now. A hello with
-		// another epoch may come from a dead process.
+		// Only a process that has heard this broker's epoch is known to be alive now. A hello that
+		// doesn't echo that epoch may come from a dead process.
 		replaced := p.up
 		if replaced {
 			p.retire(p.epoch, now)
@@ -100,7 +101,7 @@ func (p *peer) unreachable() change {
 	return change{down: down}
 }
 
-// tick detects silence. late is how long this process was paused.
+// tick detects a silent peer. The argument "late" is how long this process was paused.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)
 	if late > 0 {

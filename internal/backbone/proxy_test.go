@@ -134,7 +134,7 @@ func (p *proxy) close() {
 	p.wait.Wait()
 }
 
-// wires puts a proxy between each two brokers, in each direction of dialing.
+// wires holds a proxy for each pair of brokers and each direction of dialing.
 type wires map[[2]string]*proxy
 
 func (c *cluster) wire() wires {

@@ -10,10 +10,10 @@ import (
 )
 
 // TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
-// routes are cut, drop bytes or stall. A link's messages must arrive in order and at most once. If
-// a message is lost, the receiver must get LinkReset before the next message, and the sender must
-// get LinkBroken after sending it. MIRRORMQ_SEED repeats a run's choices (not its timing);
-// MIRRORMQ_DURATION lengthens the run.
+// while routes break, drop bytes or stall. A link's messages must arrive in order and at most once.
+// If a message is lost, the receiver must get LinkReset before the next message, and the sender must
+// get LinkBroken after it sent the lost message. MIRRORMQ_SEED repeats a run's choices (not its
+// timing); MIRRORMQ_DURATION lengthens the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	t.Parallel()
 	seed, duration := uint64(time.Now().UnixNano()), 6*time.Second

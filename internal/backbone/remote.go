@@ -23,7 +23,7 @@ func newRemote(c *conn) (*remote, error) {
 	o := []nats.Option{
 		nats.Name("mirrormq " + config.Name + " " + c.class.String()),
 		nats.NoEcho(), nats.SkipSubjectValidation(),
-		// Reconnect forever, even if the servers refuse the credentials: those may be about to change.
+		// Reconnect forever, even if the servers refuse the credentials: they may accept them soon.
 		nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.ReconnectBufSize(-1),
 		nats.ReconnectWait(reconnectWait), nats.ReconnectJitter(20*time.Millisecond, 20*time.Millisecond),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { c.disconnected(err) }),
@@ -56,9 +56,9 @@ func (c Config) remoteTLS() []nats.Option {
 	)}
 }
 
-// unreachable returns a handler that logs connection errors: when the error changes, and otherwise
-// once a minute. Only one class logs, since all use the same servers and credentials. nats.go calls
-// the handler on one goroutine.
+// unreachable returns a handler that logs connection errors. It logs a new error at once, and a
+// repeated error once a minute. Only one class logs, since all use the same servers and credentials.
+// nats.go calls the handler on one goroutine.
 func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 	last, warned := "", time.Time{}
 	return func(_ *nats.Conn, err error) {
@@ -76,8 +76,8 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 	if err != nil {
 		return err
 	}
-	// NATS silently drops messages beyond this limit. Transit keeps the links below the limit, and
-	// datagrams have their own bound. A link detects a dropped frame as a gap.
+	// NATS silently drops messages beyond this limit. Config.Transit keeps the links below the limit,
+	// and datagrams have their own bound. A link detects a dropped frame as a gap.
 	limit := int64(config.Transit+2*config.MaxPayload+maxDatagramBytes) * maxBrokers
 	if err := sub.SetPendingLimits(-1, int(min(limit, math.MaxInt))); err != nil {
 		return err
@@ -109,8 +109,8 @@ func (r *remote) publish(i item) error {
 	return r.nc.Publish(i.subject, i.bytes)
 }
 
-// flush does nothing: nats.go flushes on a goroutine of its own, and its Flush waits
-// for an answer.
+// flush does nothing. nats.go flushes on a goroutine of its own, and calling its Flush method would
+// wait for the server's answer.
 func (r *remote) flush() error { return nil }
 
 func (r *remote) close() { r.nc.Close() }

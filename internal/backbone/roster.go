@@ -15,7 +15,7 @@ import (
 type roster struct {
 	numbers map[string]uint8 // every broker's number, by name
 	others  []uint8          // the peers' numbers, in order
-	set     uint64           // others, as a bit set
+	set     uint64           // the peers' numbers, as a bit set
 	// names, addresses and pairs are indexed by number. A removed broker's entries stay until its
 	// number is reused, because handler calls in progress may need them.
 	names, addresses [maxBrokers]string
@@ -76,9 +76,10 @@ func (r *roster) peers() map[string]string {
 	return peers
 }
 
-// pairOf returns the nonzero hash of both names that hellos between two brokers carry, or 0 if both
-// are founders. A joined broker's number may be reused before that broker learns of its removal;
-// the hash distinguishes the old holder from the new one.
+// pairOf returns a nonzero hash of the names of this broker and the other one, or 0 if both are
+// founders. The hellos between the two brokers carry this hash. A joined broker's number may be
+// reused before that broker learns of its removal; the hash distinguishes the number's old holder
+// from the new one.
 func pairOf(c Config, other string) uint64 {
 	if slices.Contains(c.Founders, c.Name) && slices.Contains(c.Founders, other) {
 		return 0
@@ -129,7 +130,7 @@ func (b *Backbone) RemovePeer(name string) {
 	}
 }
 
-// removal is a call of RemovePeer, which waits until forgotten is closed.
+// removal represents a call of RemovePeer. The call waits until the channel "forgotten" is closed.
 type removal struct {
 	name      string
 	forgotten chan struct{}

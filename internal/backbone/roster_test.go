@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// late removes the last brokers from the founders, so that they can join later. Call it before the
-// cluster starts.
+// late removes the named brokers from the founders, so that they can join later. They must be the
+// cluster's last brokers. Call it before the cluster starts.
 func (c *cluster) late(names ...string) {
 	c.joining = map[string]Config{}
 	founders := slices.DeleteFunc(slices.Sorted(maps.Keys(c.configs)), func(name string) bool { return slices.Contains(names, name) })
@@ -46,7 +46,7 @@ func (c *cluster) join(name string, prepare ...func(r *recorder)) *recorder {
 func (c *cluster) introduce(name, to string) {
 	c.t.Helper()
 	config, slot, address := c.configs[to], c.configs[name].Slots[name], c.joining[to].Peers[name]
-	config.Peers[name], config.Slots[name] = address, slot // For its next start.
+	config.Peers[name], config.Slots[name] = address, slot // For the running broker's next start.
 	if err := c.live[to].b.AddPeer(name, slot, address); err != nil {
 		c.t.Fatal(err)
 	}
@@ -209,7 +209,7 @@ func (c *cluster) awaitIdle() {
 }
 
 func TestARemovedBrokerIsIgnored(t *testing.T) {
-	// Not parallel: other clusters in this process would make its brokers time out.
+	// Not parallel: other clusters in this process would make this test's brokers time out.
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	w := c.wire()
 	c.startAll()
@@ -331,7 +331,7 @@ func TestRestartedFounderReconnectsToJoinedBrokers(t *testing.T) {
 }
 
 func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
-	// Not parallel: other clusters in this process would make its brokers time out.
+	// Not parallel: other clusters in this process would make this test's brokers time out.
 	c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 	w := c.wire()
 	c.late("b3")

@@ -19,7 +19,8 @@ func certificatesOf(t *testing.T, a *testcert.Authority, name string) *certifica
 	return certificatesFor(t, a, name, "127.0.0.1")
 }
 
-// certificatesFor is like certificatesOf, but accepts peer certificates only for host.
+// certificatesFor is like certificatesOf, but the source accepts only peer certificates that are
+// issued for the given host.
 func certificatesFor(t *testing.T, a *testcert.Authority, name, host string) *certificates.Source {
 	t.Helper()
 	c := a.Issue(name)

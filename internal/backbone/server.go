@@ -20,13 +20,14 @@ import (
 const routeUser = "mirrormq"
 
 // startServer starts the embedded server and waits until it listens. The returned
-// options have the users' passwords.
+// options contain the users' passwords.
 func startServer(c Config, logger *serverLogger) (*server.Server, *server.Options, error) {
 	options, err := serverOptions(c)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The server reports an address in use only in its log, after it has started.
+	// Check the address first: the server reports an address in use only in its log, after it has
+	// started.
 	if err := tryListening(c.Listen); err != nil {
 		return nil, nil, err
 	}
@@ -76,12 +77,12 @@ func serverOptions(c Config) (*server.Options, error) {
 		NoSigs: true, NoSystemAccount: true,
 		MaxPayload: int32(c.MaxPayload),
 		// The server closes a client connection with more than MaxPending bytes pending, and stalls
-		// publishers at three quarters of that. Transit keeps traffic far below this limit.
+		// publishers at three quarters of that. Config.Transit keeps traffic far below this limit.
 		MaxPending: 4*maxBrokers*int64(c.Transit+c.MaxPayload) + 64*mebibyte,
 		Cluster: server.ClusterOpts{
 			Name: c.Cluster, Host: host, Port: port, NoAdvertise: true,
-			// Gossip would add routes that bypass the operator's addresses. So all servers advertise the
-			// same address. Each server takes that address for its own, and does not dial it.
+			// Gossip would add routes that bypass the operator's addresses. To prevent that, all servers
+			// advertise the same address. Each server treats that address as its own, and does not dial it.
 			Advertise: "127.0.0.1:1",
 			// One pooled connection for the default account, which carries
 			// nothing, and one for each class.
@@ -104,7 +105,7 @@ func serverOptions(c Config) (*server.Options, error) {
 	if c.TLS == nil || c.Secret != "" {
 		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret}
 		options.Cluster.Username, options.Cluster.Password = routeUser, login.password
-		options.CustomRouterAuthentication = &login // Options are compared when they change: see updateRoutes.
+		options.CustomRouterAuthentication = &login // A pointer, because a reload compares the options: see updateRoutes.
 	}
 	for name, address := range c.Peers {
 		if name != c.Name {

@@ -72,7 +72,8 @@ func (s *subjects) ownSubject(c Class) string {
 	return tokens(s.joinedPrefix(c), s.founders, int(s.self)+1, token) + ".>"
 }
 
-// joinedPrefix returns a prefix with its own class token, so that no founder's subscription matches.
+// joinedPrefix returns the subject prefix for brokers that joined later. Its class token differs from
+// the founders' token, so that no founder's subscription matches.
 func (s *subjects) joinedPrefix(c Class) string { return s.prefix[c] + "-joined" }
 
 // tokens appends one token to prefix for each number in [first, end).
@@ -93,7 +94,8 @@ func (s *subjects) noRespondersReply(c Class, n uint8) string {
 
 func (s *subjects) noRespondersSubject(c Class) string { return s.noRespondersOf(c, "*") }
 
-// noRespondersOf returns a subject with its own class token, so that it matches no set of brokers.
+// noRespondersOf returns a reply subject for "no responders". Its class token differs from the token
+// of messages, so that the subject matches no set of brokers.
 func (s *subjects) noRespondersOf(c Class, n string) string {
 	return s.prefix[c] + "-nobody." + strconv.FormatUint(s.epoch, 16) + "." + n
 }

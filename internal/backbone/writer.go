@@ -2,7 +2,7 @@ package backbone
 
 import "sync"
 
-// Limits of a class's send queues. Data frames are bounded by the Transit of their links.
+// Limits of a class's send queues. Data frames are bounded separately, by Config.Transit per link.
 const (
 	maxControls      = 4096
 	maxDatagrams     = 4096
@@ -10,8 +10,8 @@ const (
 	writeBurst       = 256 << 10 // data bytes written between checks for control frames
 )
 
-// item is one NATS message to publish. Without a subject, bytes are written as they
-// are, as part of the client protocol.
+// item is one NATS message to publish. If it has no subject, its bytes are written unchanged, as
+// part of the client protocol.
 type item struct {
 	subject, reply string
 	to             uint64 // the set of recipients for which a detour may be used
@@ -49,7 +49,8 @@ func (w *writer) signal() {
 	}
 }
 
-// control queues a small message in front of all data, or drops it.
+// control queues a small message in front of all data. It drops the message if the queue is full or
+// closed.
 func (w *writer) control(i item) {
 	w.mu.Lock()
 	ok := !w.mu.closed && w.mu.controls.len() < maxControls
@@ -62,7 +63,7 @@ func (w *writer) control(i item) {
 	}
 }
 
-// datagram queues a datagram, or drops it and returns false.
+// datagram queues a datagram. If the queue is full or closed, it drops the datagram and returns false.
 func (w *writer) datagram(i item) bool {
 	w.mu.Lock()
 	ok := !w.mu.closed && w.mu.datagrams < maxDatagrams && w.mu.datagramBytes+len(i.bytes) <= maxDatagramBytes
@@ -120,7 +121,7 @@ func (w *writer) run() {
 	}
 }
 
-// take moves the items to publish next to burst.
+// take removes the next items to publish from the queues, and appends them to burst.
 func (w *writer) take(burst []item) (_ []item, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

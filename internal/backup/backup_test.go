@@ -43,7 +43,7 @@ var samples = []Message{
 	{Copies: []Copy{{Queue: 2, Expires: true}, {Queue: 99}}, Content: bytes.Repeat([]byte("large "), 20)},
 }
 
-// sample returns a backup of the samples.
+// sample returns a backup of the messages in "samples". The callback writes the backup's end.
 func sample(t testing.TB, end func(*Writer)) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -165,7 +165,7 @@ func TestReaderSkipsOptionalSections(t *testing.T) {
 		whole(w)
 	}
 	if _, _, err := read(bytes.NewReader(sample(t, unknown))); !errors.Is(err, ErrDamaged) {
-		t.Error(err)
+		t.Errorf("with an unknown required section, read returned %v, want ErrDamaged", err)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// BCC keys are kept in a section of their own, which release 0.2.0 skips. If they stayed in the
-// contents, that release would restore them and send them to consumers.
+// BCC keys are kept in a section of their own, which release 0.2.0 skips. If the keys stayed in the
+// messages' contents, that release would restore them and send them to consumers.
 
 // CutBCC removes the BCC keys from the message's content, and returns them.
 func (m *Message) CutBCC() (keys entry.Keys) {

@@ -1,6 +1,6 @@
 // Package backup writes and reads the backup format: one stream with a cluster's topology and the
 // messages of its durable queues. It does not depend on the broker, so the command line can use it
-// to check a file. The broker's package backups makes and restores backups.
+// to check a file. Making and restoring backups is the job of the broker's package "backups".
 //
 // A stream is written and read in one pass, in constant memory except for the topology. Cumulative
 // checksums and an end mark detect truncation and corruption, and errors give the offset.
@@ -14,8 +14,9 @@
 //	     2 topology  one piece of a checkpoint of package topology
 //	     3 messages  some messages of one group, in queue order
 //	     4 end       messages(v) | bytes(v): the message count and the total content size
-//	     5 broken    text: why the backup failed; replaces the end
-//	   128 BCC       size(v) | entry.Keys, for each message of the next section, if any has keys
+//	     5 broken    text: why the backup failed; written instead of the end section
+//	   128 BCC       size(v) | entry.Keys, for each message of the next section;
+//	                 written only if one of these messages has BCC keys
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires

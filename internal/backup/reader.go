@@ -82,7 +82,8 @@ func (r *Reader) Next(m *Message) error {
 	return nil
 }
 
-// next returns the next section that can't be skipped. It stores any BCC keys that precede it.
+// next returns the next section of a kind that readers must not skip. It stores any BCC keys that
+// precede that section.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
 		if k == kindBCC {
@@ -96,7 +97,7 @@ func (r *Reader) next() (k kind, payload []byte, err error) {
 	return k, payload, err
 }
 
-// take processes a messages section or the end section.
+// take processes a section of messages, or the end section.
 func (r *Reader) take(k kind, payload []byte) {
 	switch k {
 	case kindMessages:

@@ -28,7 +28,7 @@ type Queue struct {
 	Bytes    uint64 `json:"bytes"`
 }
 
-// Summarize reads the rest of a backup. A nil error means that the backup is intact. progress is
+// Summarize reads the rest of a backup. A nil error means that the backup is intact. The callback is
 // called with the number of messages read so far.
 func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	s := &Summary{Head: r.Head, Users: len(r.Topology.Users())}

@@ -23,7 +23,7 @@ type Head struct {
 	// counts once for each queue that holds it.
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
-	// LeftOut is the number of exclusive and other in-memory queues, which a backup omits.
+	// LeftOut is the number of queues that the backup omits: exclusive and other in-memory queues.
 	LeftOut int `json:"left_out,omitempty"`
 }
 
@@ -33,7 +33,7 @@ type Writer struct {
 	counts   counts
 }
 
-// counts totals the messages written or read. A message counts once for each of its queues.
+// counts holds the totals of the messages written or read. A message counts once for each of its queues.
 type counts struct{ messages, bytes uint64 }
 
 func (c *counts) add(m *Message) {

@@ -1,5 +1,5 @@
 // Package base has small helpers that several packages need and the standard library lacks. If only
-// one package uses a helper, the helper belongs there.
+// one package uses a helper, the helper belongs in that package.
 package base
 
 import (
@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Countdown calls a function once Done has been called n times. It is safe for concurrent use.
+// Countdown calls a function after Done has been called n times. It is safe for concurrent use.
 type Countdown struct {
 	left atomic.Int64
 	then func()

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// units are the factors of sizes, longest suffix first.
+// units lists the suffixes of sizes with their factors, longest suffix first.
 var units = []struct {
 	suffix string
 	factor float64

@@ -20,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// lines is a log that tests read while it is written.
+// lines is a log that tests can read while it is being written.
 type lines struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -259,7 +259,8 @@ func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 	if _, server := handshake(t, &tls.Config{InsecureSkipVerify: true}, b1.Link()); server == nil {
 		t.Error("a client without a certificate was accepted, want an error")
 	}
-	// An authority also signs for other services: b4's certificate names no broker's host.
+	// An authority also signs certificates for other services. b4's certificate is like those: it names
+	// no broker's host.
 	c := config(a.Issue("b4"), a.CAFile, &lines{})
 	c.Peers, c.Self = []string{"b1.example"}, "b1.example"
 	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), "not for this broker's host") {
@@ -285,7 +286,7 @@ func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 		t.Errorf("b1 should connect to a host that has joined; client: %v, server: %v", client, server)
 	}
 	b1.config.Peers = elsewhere.config.Peers
-	// Once its authority is added, b3 can connect without a restart of b1.
+	// Once b3's authority is added, b3 can connect without a restart of b1.
 	both := []byte{}
 	for _, file := range []string{a.CAFile, stranger.CAFile} {
 		text, err := os.ReadFile(file)

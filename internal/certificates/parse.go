@@ -17,8 +17,8 @@ import (
 // contents holds the raw text of the files.
 type contents struct{ cert, key, ca string }
 
-// pair holds the parsed files: a certificate with its key, and the authorities. Either may be
-// missing.
+// pair holds the parsed files: a certificate with its key, and the authorities. The certificate or
+// the authorities may be missing.
 type pair struct {
 	text        contents
 	certificate *tls.Certificate
@@ -93,8 +93,8 @@ func (c Config) parse(text contents) (*pair, error) {
 	return p, nil
 }
 
-// checkOwn verifies this broker's certificate as the other brokers will, but ignores its validity
-// period.
+// checkOwn verifies this broker's certificate as the other brokers will, but ignores the
+// certificate's validity period.
 func (c Config) checkOwn(p *pair) error {
 	leaf := p.leaf()
 	within := time.Now()
@@ -119,8 +119,8 @@ func (p *pair) verify(chain []*x509.Certificate, now time.Time) error {
 	for _, certificate := range chain[1:] {
 		others.AddCert(certificate)
 	}
-	// Each broker uses one certificate for both ends of a link, and many authorities issue
-	// certificates for server use only.
+	// Accept either key usage. Each broker uses one certificate for both ends of a link, but many
+	// authorities issue certificates for server use only.
 	_, err := chain[0].Verify(x509.VerifyOptions{
 		Roots: p.authorities, Intermediates: others, CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -135,8 +135,8 @@ func (p *pair) leaf() *x509.Certificate {
 	return p.certificate.Leaf
 }
 
-// validities returns the validity periods of the certificate and of the authority that expires last. The
-// CA file may also hold outdated authorities.
+// validities returns two validity periods: the certificate's, and that of the authority that expires
+// last. The other authorities are left out, because the CA file may also hold outdated ones.
 func (p *pair) validities(f Files) []Validity {
 	var list []Validity
 	if leaf := p.leaf(); leaf != nil {

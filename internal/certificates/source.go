@@ -18,8 +18,8 @@ const (
 	// pollInterval is how often the files are polled. Mounted secrets change by swapping symlinks, which
 	// not all systems report as an event. Reading a few kilobytes is cheap.
 	pollInterval = 5 * time.Second
-	// warnBefore is how long before a certificate's expiry the warnings begin. They begin no earlier
-	// than the last quarter of its lifetime, because routine renewal happens earlier.
+	// warnBefore is how long before a certificate's expiry the warnings begin. They never begin before
+	// the last quarter of the certificate's lifetime, because routine renewal happens before that quarter.
 	warnBefore = 14 * 24 * time.Hour
 	warnEvery  = 24 * time.Hour
 )
@@ -58,7 +58,7 @@ type Source struct {
 	mu struct {
 		sync.Mutex
 		refused contents // the latest invalid contents
-		told    bool     // the error about refused has been logged
+		told    bool     // the error about those invalid contents has been logged
 		warned  time.Time
 	}
 }
@@ -106,8 +106,8 @@ func (s *Source) Reload() error {
 	return err
 }
 
-// poll loads changed files. It logs invalid files once, and only if two polls in a row see the same
-// contents, because a write may be in progress.
+// poll loads changed files. It logs invalid files once. Because a write may be in progress, it logs
+// them only if two polls in a row see the same contents.
 func (s *Source) poll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

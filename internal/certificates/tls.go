@@ -23,7 +23,7 @@ func (s *Source) Listener(verify bool) *tls.Config {
 			mu.Lock()
 			defer mu.Unlock()
 			// All connections share one configuration, because it holds the keys for session resumption.
-			// A new authority invalidates those sessions.
+			// Changed files get a new configuration, so a new authority invalidates the old sessions.
 			if p := s.current.Load(); p != from {
 				from, made = p, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*p.certificate}}
 				if verify && p.authorities != nil {

@@ -24,8 +24,8 @@ func (k Keys) Strings() (list []string) {
 	return list
 }
 
-// WithBCC encodes properties and BCC keys as a content's properties field. Without keys it returns
-// properties itself. REQUIRES: the format level is 2 or more if there are keys.
+// WithBCC encodes properties and BCC keys as a content's properties field. If there are no keys, it
+// returns the properties unchanged. REQUIRES: the format level is 2 or more if there are keys.
 func WithBCC(properties []byte, bcc Keys) []byte {
 	if len(bcc) == 0 {
 		return properties
@@ -33,7 +33,8 @@ func WithBCC(properties []byte, bcc Keys) []byte {
 	return append(appendBytes([]byte(bccMark), bcc), properties...)
 }
 
-// CutBCC is the reverse of WithBCC. Its results alias field, and are nil if it is malformed.
+// CutBCC is the reverse of WithBCC. Its results alias its argument, and are nil if the argument is
+// malformed.
 func CutBCC(field []byte) (properties []byte, bcc Keys) {
 	if !hasBCC(field) {
 		return field, nil

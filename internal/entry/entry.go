@@ -9,7 +9,7 @@ import (
 	"fmt"
 )
 
-// GroupID names one replicated log and its state machine.
+// GroupID identifies one replicated log and its state machine.
 type GroupID uint32
 
 const (
@@ -45,8 +45,8 @@ func Count(ranges []Range) (n uint64) {
 	return n
 }
 
-// AppendID appends id to ranges that are built in ascending order. It extends the last range if id
-// directly follows it.
+// AppendID appends id to a list of ranges that is being built in ascending order. If id directly
+// follows the last range, AppendID extends that range.
 func AppendID(ranges []Range, id MessageID) []Range {
 	if n := len(ranges); n > 0 && ranges[n-1].Last+1 == id {
 		ranges[n-1].Last = id
@@ -56,7 +56,7 @@ func AppendID(ranges []Range, id MessageID) []Range {
 }
 
 // SessionID identifies one run of a gateway: a broker picks a new id at each start. Together with a
-// sequence number it makes submissions idempotent.
+// sequence number, the id makes submissions idempotent.
 type SessionID uint64
 
 // Position identifies a log entry. Compare positions, never bare indexes: a log that ends in an
@@ -74,7 +74,7 @@ func (p Position) Compare(q Position) int {
 // String prints term/index.
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Term, p.Index) }
 
-// Entry is one raft entry, as replicate and log exchange it.
+// Entry is one raft entry, in the form that the packages replicate and log exchange.
 type Entry struct {
 	Term, Index uint64
 	// Kind is raft's entry type, from 0 (normal) to 15.
@@ -87,7 +87,8 @@ type Entry struct {
 // older value may be found.
 type HardState struct{ Term, Vote, Commit uint64 }
 
-// Ref locates a message's Content: Size bytes at Offset in the payload of its group's entry Index.
+// Ref locates a message's Content. The content has Size bytes, and starts at Offset in the payload of
+// the group's entry at Index.
 type Ref struct {
 	Index  uint64
 	Offset uint32

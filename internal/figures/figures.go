@@ -1,5 +1,5 @@
-// Package figures defines the counters of a broker. The AMQP server counts, and the HTTP API and the
-// metrics show the counts.
+// Package figures defines the counters of a broker. The AMQP server updates them, and the HTTP API and
+// the metrics show them.
 package figures
 
 // Counters count messages since the broker's start.

@@ -4,8 +4,10 @@
 // part keeps every row. The long part keeps one row per Span.Every ticks, and so reaches further
 // back. Rows are delta-encoded in chunks, and the oldest chunk is dropped first:
 //
-//	chunk  first row: its numbers; later rows: changed | zigzag delta of each changed column
-//	       changed 0 | uvarint: number of rows that repeat the previous row
+//	chunk        first row | later rows…
+//	first row    its numbers
+//	later row    mask | zigzag delta of each changed column
+//	             or: mask 0 | uvarint: number of rows that repeat the previous row
 //
-// changed is a uvarint with a bit for each column.
+// The mask is a uvarint with one bit for each column. The bit is set if the column has changed.
 package history

@@ -95,7 +95,7 @@ func (p *part) size() (size int) {
 	return size
 }
 
-// each calls fn for each row, starting at the tick from. fn must not keep row.
+// each calls fn for each row, starting at the tick "from". fn must not keep the row.
 func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	row := make([]uint64, len(p.last))
 	for i := range p.chunks {
@@ -117,7 +117,7 @@ func (c *chunk) each(row []uint64, from int64, fn func(tick int64)) {
 		row[i] = next()
 	}
 	repeat := func(n int64) {
-		if before := min(n, from-tick); before > 0 { // Skip in one step: the run may span days.
+		if before := min(n, from-tick); before > 0 { // Skip in one step: a run of unchanged rows may span days.
 			tick, n = tick+before, n-before
 		}
 		for range n {

@@ -49,7 +49,7 @@ func TestASeriesReturnsTheAddedRows(t *testing.T) {
 				}
 			}
 			if found != want {
-				t.Fatalf("seed %d: got %d rows for ticks %d to %d of a series that began at %d, want %d", seed, found, from, now, since, want)
+				t.Fatalf("seed %d: got %d rows for ticks %d to %d of a series that began at tick %d, want %d rows", seed, found, from, now, since, want)
 			}
 		}
 	}

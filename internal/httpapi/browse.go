@@ -4,7 +4,7 @@ package httpapi
 type Browsed struct {
 	Messages []BrowsedMessage `json:"messages"`
 	Looked   int              `json:"looked_at"` // how many messages were compared
-	Next     *string          `json:"next"`      // "after" for the next request; null at the end
+	Next     *string          `json:"next"`      // value of "after" for the next request; null at the end
 }
 
 // BrowsedMessage is a message in its queue. Its id is a string, since JSON numbers may lose
@@ -29,6 +29,6 @@ type Moved struct {
 	WithoutQueue int     `json:"without_queue"` // not moved: no target queue
 	Refused      int     `json:"refused"`       // not moved: the target queue is full
 	Looked       int     `json:"looked_at"`
-	Next         *string `json:"next"`  // "after" for the next request; null at the end
+	Next         *string `json:"next"`  // value of "after" for the next request; null at the end
 	Until        string  `json:"until"` // the last selected id; pass it with the next request
 }

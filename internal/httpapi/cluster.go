@@ -55,11 +55,11 @@ type Broker struct {
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
-	// DeadLink names a link to this broker that the responding broker can't open: "beats",
+	// DeadLink names a link that the responding broker can't open to this broker: "beats",
 	// "replication", "gateway" or "transfer". Running is then false, although this broker is alive.
 	DeadLink string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
-	// is cut.
+	// to this broker is cut.
 	Detour string `json:"detour,omitempty"`
 	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk".
 	Alarm string `json:"alarm,omitempty"`

@@ -6,8 +6,8 @@ type Imported struct {
 	// unchanged.
 	Made int `json:"made"`
 	Kept int `json:"kept"`
-	// Passed lists the skipped objects with the reason: they exist with other settings, or the broker
-	// creates them itself.
+	// Passed lists the skipped objects, each with its reason. An object is skipped if it exists with
+	// other settings, or if the broker creates it itself.
 	Passed []string `json:"passed_over"`
 	// Warnings concern objects that were imported.
 	Warnings []string `json:"warnings"`

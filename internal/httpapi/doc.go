@@ -3,10 +3,10 @@
 // tables for JSON. The command line decodes the same struct. Fields tagged `json:"-"` are inputs for
 // rates, health checks and metrics, and never leave the broker.
 //
-// The objects use RabbitMQ's field names and order, so that its tools work with MirrorMQ and our commands
-// work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection) are omitted,
-// since no client can rely on them. MirrorMQ's extensions are marked, and usually come last. All of
-// cluster.go is an extension.
+// The objects use RabbitMQ's field names and order, so that RabbitMQ's tools work with MirrorMQ and
+// our commands work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection)
+// are omitted, since no client can rely on them. MirrorMQ's extensions are marked, and usually come
+// last. All of cluster.go is an extension.
 //
 //	overview.go    GET /api/overview
 //	node.go        GET /api/nodes

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// The broker wraps these errors, followed by ": " and a reason. Each stands for an HTTP status.
+// Each of these errors stands for an HTTP status. The broker wraps them, and adds ": " and a reason.
 var (
 	// ErrInvalid (400) is returned when a requested change is invalid.
 	ErrInvalid = errors.New("invalid")

@@ -16,7 +16,8 @@ type Exchange struct {
 // Key returns the exchange's vhost and name.
 func (x *Exchange) Key() QueueName { return QueueName{Vhost: x.Vhost, Name: x.Name} }
 
-// ExchangeStats counts an exchange's incoming messages, and those routed to queues and exchanges.
+// ExchangeStats counts the messages that an exchange receives, and the messages that it routes to
+// queues and other exchanges.
 type ExchangeStats struct {
 	PublishIn  uint64  `json:"publish_in"`
 	InDetails  Details `json:"publish_in_details"`

@@ -43,8 +43,8 @@ type NodeBasics struct {
 	Compatible   string   `json:"rabbitmq_version"`
 }
 
-// Peer is one broker's view of another. It includes zeros for the fields that tools require.
-// Clients may decode it as a Node, whose other fields are then zero.
+// Peer is one broker's view of another. Some fields are always zero, and are included only because
+// tools require them. Clients may decode a Peer as a Node, whose other fields are then zero.
 type Peer struct {
 	Name          string `json:"name"`
 	Type          string `json:"type"`

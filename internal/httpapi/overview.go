@@ -28,7 +28,7 @@ type Overview struct {
 	// Brokers lists the brokers whose clients are counted. It is a MirrorMQ extension.
 	Brokers []string `json:"brokers,omitempty"`
 
-	// These fields require the monitoring right.
+	// These fields are shown only to users with the monitoring right.
 	Node      string      `json:"node,omitempty"`
 	Listeners *[]Listener `json:"listeners,omitempty"`
 	Contexts  *[]Context  `json:"contexts,omitempty"`

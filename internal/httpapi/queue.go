@@ -34,8 +34,8 @@ type Queue struct {
 	BytesReady      uint64   `json:"message_bytes_ready"`
 	BytesUnacked    uint64   `json:"message_bytes_unacknowledged"`
 	*QueueStorage
-	// Capacity is the fraction of time in which consumers could take more. Utilisation is its older
-	// name.
+	// Capacity is the fraction of time in which consumers could take more messages. Utilisation is
+	// the same value under its older name.
 	Capacity    float64 `json:"consumer_capacity"`
 	Utilisation float64 `json:"consumer_utilisation"`
 
@@ -43,7 +43,7 @@ type Queue struct {
 	Owner        *Owner        `json:"owner_pid_details,omitempty"`
 	Leader       string        `json:"leader,omitempty"`
 	Members      []string      `json:"members,omitempty"`
-	// These two are set only in the response for a single queue. Holders is a MirrorMQ extension.
+	// Details and Holders are set only in the response for a single queue. Holders is a MirrorMQ extension.
 	Details *[]Consumer `json:"consumer_details,omitempty"`
 	Holders *[]Holder   `json:"unacknowledged_details,omitempty"`
 
@@ -54,7 +54,8 @@ type Queue struct {
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
 
 	figures.Counters `json:"-"`
-	// Oldest is the arrival time of the oldest message. It is zero if the queue is empty or the time unknown.
+	// Oldest is the arrival time of the oldest message. It is zero if the queue is empty or the time
+	// is unknown.
 	Oldest time.Time `json:"-"`
 	// Stale is set if the leader did not answer: the Counters are the last known ones.
 	Stale bool `json:"-"`
@@ -62,7 +63,8 @@ type Queue struct {
 	Epoch uint64 `json:"-"`
 }
 
-// Stats returns MessageStats, or zeros if there are none. RabbitMQ omits them for an unused queue.
+// Stats returns q.MessageStats, or zero counters if that field is nil. RabbitMQ omits the field for
+// an unused queue.
 func (q *Queue) Stats() *MessageStats { return cmp.Or(q.MessageStats, &MessageStats{}) }
 
 // Key returns the queue's vhost and name.

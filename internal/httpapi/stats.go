@@ -6,7 +6,8 @@ import (
 	"strconv"
 )
 
-// Rate is a change per second. An unknown rate is NaN, so a sum that includes it is unknown too. JSON leaves it out.
+// Rate is a change per second. An unknown rate is NaN, so a sum that includes one is unknown too.
+// Unknown rates are left out of JSON.
 type Rate float64
 
 // UnknownRate returns the rate of a counter that could not be measured.
@@ -33,8 +34,8 @@ type Sample struct {
 	Time  int64  `json:"timestamp"` // ms of the Unix epoch
 }
 
-// Add adds another broker's rate and samples. Each sample gets the other broker's latest value at
-// or before its time, because that broker may not have taken the newest sample yet.
+// Add adds another broker's rate and samples. To each sample it adds the other broker's latest value
+// at or before that sample's time, because the other broker may not have taken the newest sample yet.
 func (d *Details) Add(other *Details) {
 	d.Rate += other.Rate
 	theirs := other.Samples

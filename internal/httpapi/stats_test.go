@@ -19,11 +19,11 @@ func TestMessageStatsJSONRoundTrip(t *testing.T) {
 	}
 	var got MessageStats
 	if err := json.Unmarshal(text, &got); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("error %v: %s read as %+v, want the original stats", err, text, got)
+		t.Errorf("Unmarshal returned error %v and read %s as %+v, want the original stats", err, text, got)
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(text, &fields); err != nil || len(fields) != 2*reflect.TypeFor[MessageStats]().NumField() {
-		t.Errorf("error %v: %d fields in %s, want two per counter", err, len(fields), text)
+		t.Errorf("Unmarshal returned error %v and found %d fields in %s, want two per counter", err, len(fields), text)
 	}
 }
 

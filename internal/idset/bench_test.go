@@ -24,7 +24,7 @@ func BenchmarkAcksInRandomOrder(b *testing.B) {
 	}
 }
 
-// One operation is a delivery and an ack. With two consumers, a channel gets every second id.
+// One operation is a delivery and an ack. With two consumers, each channel gets every other id.
 func BenchmarkAcksInOrder(b *testing.B) {
 	for _, c := range []struct{ consumers, prefetch entry.MessageID }{{1, 1}, {1, 1000}, {2, 1000}} {
 		b.Run(fmt.Sprintf("consumers=%d/prefetch=%d", c.consumers, c.prefetch), func(b *testing.B) {

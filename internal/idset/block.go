@@ -10,7 +10,7 @@ import (
 // block is a sorted list of ranges. Removing from the front is O(1) amortised. Any other change
 // shifts the later ranges.
 type block struct {
-	// ranges[head:] ascend and do not overlap. Adjacent ones may touch.
+	// ranges[head:] are in ascending order and do not overlap. A range may begin right after the previous one.
 	ranges []entry.Range
 	head   int
 }
@@ -68,8 +68,8 @@ func (b *block) remove(r entry.Range) {
 	}
 }
 
-// cut removes r from ranges[at], which it overlaps, and returns the index of the next range
-// that it can overlap.
+// cut removes r from ranges[at], which r overlaps. It returns the index of the next range that r may
+// overlap.
 func (b *block) cut(at int, r entry.Range) int {
 	have := b.ranges[at]
 	switch {

@@ -14,14 +14,16 @@ import (
 // maxBlock limits how many ranges an out-of-order change must shift.
 const maxBlock = 128
 
-// Set is a set of ids of one queue's messages. The zero value is empty. Adding at the end and
-// removing from the front are O(1) amortised. Any other change searches in O(log ranges) and shifts
-// at most maxBlock ranges. Adding or removing a block shifts the list of blocks.
+// Set is a set of ids of one queue's messages, stored as ranges in a list of blocks. The zero value is
+// empty. Adding at the end and removing from the front are O(1) amortised. Any other change searches
+// in O(log ranges) and shifts at most maxBlock ranges. Adding or removing a block shifts the list of
+// blocks.
 //
-// A set stays one block of any size while it changes in order. Bitmaps would need memory for
-// each id of a long range, and the ids of different priorities lie far apart.
+// As long as ids are added and removed in order, a set stays a single block of any size. It does not
+// use bitmaps: they would need memory for each id of a long range, and the ids of different
+// priorities lie far apart.
 type Set struct {
-	// Invariants: the blocks ascend, and no block in earlier is empty.
+	// Invariants: the blocks are in ascending order, and no block in s.earlier is empty.
 	earlier []block
 	last    block
 }
@@ -44,7 +46,7 @@ func (s *Set) Ranges() []entry.Range {
 // Has reports whether the set has an id.
 func (s *Set) Has(id entry.MessageID) bool { return s.block(s.search(id)).has(id) }
 
-// Intersect returns the ids that are in both ranges and the set.
+// Intersect returns the ids that are both in the given ranges and in the set.
 func (s *Set) Intersect(ranges []entry.Range) (in []entry.Range) {
 	for _, r := range ranges {
 		for i, last := s.search(r.First), s.search(r.Last); i <= last; i++ {
@@ -67,7 +69,7 @@ func (s *Set) Add(id entry.MessageID) {
 }
 
 // insert adds an id out of order, to the block that covers id-1. The resulting ranges are then
-// independent of the block boundaries, which matters because checkpoints contain them.
+// independent of the block boundaries. That matters because checkpoints contain the ranges.
 func (s *Set) insert(id entry.MessageID) {
 	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with id.
 		s.block(s.smallBlock(max(id, 1) - 1)).add(id)
@@ -135,7 +137,8 @@ func (s *Set) search(id entry.MessageID) int {
 	return sort.Search(len(s.earlier), func(i int) bool { return s.earlier[i].end() >= id })
 }
 
-// smallBlock is like search, but first halves the block until it has at most maxBlock ranges.
+// smallBlock is like search, but first splits the block that it finds in halves until that block has
+// at most maxBlock ranges.
 func (s *Set) smallBlock(id entry.MessageID) int {
 	for {
 		i := s.search(id)

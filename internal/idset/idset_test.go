@@ -45,7 +45,7 @@ func TestASetMatchesAMap(t *testing.T) {
 				}
 			}
 			if got := list(s.Intersect([]entry.Range{some})); !slices.Equal(got, common) || s.Has(first) != want[first] {
-				t.Fatalf("seed %d: %v and %v have %v in common, want %v", seed, sorted, some, got, common)
+				t.Fatalf("seed %d: the intersection of the set %v and the range %v is %v, want %v", seed, sorted, some, got, common)
 			}
 		}
 		all := s.Clone()
