@@ -57,7 +57,7 @@ func StartCluster(ctx context.Context, program Program, c Config, n int) (*Clust
 	return cluster, nil
 }
 
-// plan makes the members' configurations and directories.
+// plan creates the configurations and directories of a cluster's n members.
 func plan(c Config, n int) ([]Config, error) {
 	configs := make([]Config, n)
 	members := make([]member, n)

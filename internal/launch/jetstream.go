@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// JetStream runs a NATS server with JetStream, using the nats-io/nats-server module built into
-// mirrormq.
+// JetStream runs a NATS server with JetStream. It uses the module nats-io/nats-server, which is built
+// into mirrormq.
 type JetStream struct {
 	// Binary is the path of the mirrormq program.
 	Binary string

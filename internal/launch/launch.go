@@ -58,7 +58,7 @@ func Version(ctx context.Context, program Program) string { return program.versi
 // Config says where a broker keeps its files and where it listens. If a port is zero, Start chooses
 // a free one.
 type Config struct {
-	// Dir holds everything the broker writes: data, log output, home. It must
+	// Dir holds everything the broker writes: its data, log output and home directory. Dir must
 	// exist. Starting again with the same Config finds the same data.
 	Dir string
 	// AMQPPort and HTTPPort are on 127.0.0.1.
@@ -73,8 +73,8 @@ type Config struct {
 	Plugins []string
 	// Args are added to the broker's command line.
 	Args []string
-	// name is the broker's name in its cluster. members lists all brokers including this one, and is
-	// empty for a standalone broker. secret is their shared secret.
+	// The field "name" is the broker's name in its cluster. "members" lists all brokers including this
+	// one, and is empty for a standalone broker. "secret" is the secret that the brokers share.
 	name    string
 	members []member
 	secret  string
@@ -116,7 +116,7 @@ func Start(ctx context.Context, program Program, c Config) (*Broker, error) {
 	return b, nil
 }
 
-// start starts the process and does not wait until it serves.
+// start starts the process, but does not wait until the broker serves clients.
 // REQUIRES: c.fill() was called.
 func start(program Program, c Config) (*Broker, error) {
 	cmd, err := program.command(c)

@@ -6,8 +6,7 @@ import (
 	"os/exec"
 )
 
-// Null runs the load generator's null broker, which keeps nothing. It forms no
-// clusters.
+// Null runs the load generator's null broker, which stores no messages and can't form a cluster.
 type Null struct {
 	// Binary is the path of the mirrormq program.
 	Binary string

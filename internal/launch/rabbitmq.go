@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// rabbitBin holds the scripts of Debian's rabbitmq-server that run as the calling user. The scripts
-// in /usr/sbin switch to the user rabbitmq.
+// rabbitBin is the directory with scripts from Debian's rabbitmq-server package. These scripts run as
+// the calling user, whereas the scripts in /usr/sbin switch to the user rabbitmq.
 const rabbitBin = "/usr/lib/rabbitmq/bin"
 
 // RabbitMQ runs a node of Debian's RabbitMQ. It uses the default settings, except for ports,
@@ -132,8 +132,8 @@ func greeted(ctx context.Context, port int) error {
 	return nil
 }
 
-// formed waits until the first node sees all nodes online. The others join it on their first start;
-// StartCluster makes sure that it is running by then.
+// formed waits until the first node sees all nodes online. The other nodes join the first node when
+// they first start; StartCluster makes sure that the first node is running by then.
 func (RabbitMQ) formed(ctx context.Context, all []Config) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, "rabbitmqctl"), "-q", "await_online_nodes", strconv.Itoa(len(all)))
 	cmd.Env = append(os.Environ(), rabbitEnvironment(all[0])...)
@@ -157,8 +157,8 @@ func (RabbitMQ) version(ctx context.Context) string {
 const mapperPatience = 5 * time.Second
 
 // cleanup stops the Erlang port mapper that the node left behind. Only this node and its cluster
-// use that mapper. The mapper refuses to stop while it believes that a node is running. If c has no
-// members, the last node has exited, and cleanup retries for up to mapperPatience.
+// use that mapper. The mapper refuses to stop while it believes that a node is running. An empty
+// c.members means that the last node has exited, so cleanup then retries for up to mapperPatience.
 func (RabbitMQ) cleanup(c Config) {
 	deadline := time.Now().Add(mapperPatience)
 	for {

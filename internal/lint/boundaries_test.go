@@ -65,8 +65,9 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 	}
 }
 
-// values are plain data structs, such as messages and results, whose fields other packages may use.
-// Every Config struct also counts as a value. Other structs are used only through their methods.
+// The list "values" names plain data structs, such as messages and results, whose fields other
+// packages may use. Every Config struct also counts as a value. Other structs are used only through
+// their methods.
 var values = []string{
 	"alarms.Resources", "backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
@@ -78,9 +79,10 @@ var values = []string{
 	"raftgroup.Storage", "raftgroup.Submission",
 }
 
-// crossings lists the exceptions: "field" for a field that another package's production
-// code uses, and "tests" for a name that is exported only for tests. Tests of whole brokers
-// need those names to drive loops and inspect internal state. The list may only shrink.
+// crossings is the file that lists the exceptions to TestBrokerPackagesHideTheirInternals. A line
+// begins with "field" for a field that another package's production code uses, and with "tests" for
+// a name that is exported only for tests. Tests of whole brokers need such names to drive loops and
+// inspect internal state. The list may only shrink.
 const crossings = "crossings.txt"
 
 func TestBrokerPackagesHideTheirInternals(t *testing.T) {
@@ -103,7 +105,7 @@ func TestBrokerPackagesHideTheirInternals(t *testing.T) {
 		if use.production != "" && use.field != "" && !isValue {
 			found["field "+name] = true
 			if !listed["field "+name] {
-				t.Errorf("%s: %s is a field of another package: give %s a method", use.production, name, use.field)
+				t.Errorf("%s: %s is a field of a struct in another package: add a method to %s and use that instead", use.production, name, use.field)
 			}
 		}
 		if use.production == "" {
@@ -175,7 +177,7 @@ func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 	return uses
 }
 
-// testImporter prefers packages that were checked with their test files, so that the names in
+// testImporter prefers packages that were type-checked with their test files, so that the names in
 // export_test.go resolve.
 type testImporter struct {
 	types.Importer
@@ -197,7 +199,7 @@ func note(uses map[string]*outsideUse, o types.Object, owner string, s source, i
 		return // a parameter, or a member of an unnamed type
 	}
 	if slices.Contains([]string{"admin", "metrics"}, o.Pkg().Name()) && types.IsInterface(o.Pkg().Scope().Lookup(cmp.Or(owner, o.Name())).Type()) {
-		return // These packages call their own interfaces, which package management implements.
+		return // These packages define the interfaces for their own use; package management only implements them.
 	}
 	use := uses[key+o.Name()]
 	if use == nil {
@@ -214,7 +216,7 @@ func note(uses map[string]*outsideUse, o types.Object, owner string, s source, i
 	}
 }
 
-// membersOf maps each field and method of a package to its type.
+// membersOf maps each field and method of a package to the name of the type that it belongs to.
 func membersOf(p *types.Package) map[types.Object]string {
 	owners := map[types.Object]string{}
 	for _, name := range p.Scope().Names() {

@@ -9,7 +9,7 @@ import (
 
 // banned describes a call that is forbidden in some files.
 type banned struct {
-	pkg, name string // The name "*" matches every name that starts with prefix.
+	pkg, name string // The name "*" matches every name that starts with the field "prefix".
 	prefix    string
 	where     func(source) bool
 	why       string
@@ -54,7 +54,7 @@ func TestNoBannedCallsAreUsed(t *testing.T) {
 				checkPanic(t, s, node)
 			case *ast.GoStmt:
 				if _, isPure := pure[s.room]; isPure && !s.test {
-					t.Errorf("%s: %s is pure and starts no goroutine", s.position(node), s.room)
+					t.Errorf("%s: package %s must stay pure, so it may not start a goroutine", s.position(node), s.room)
 				}
 			}
 			return true
@@ -79,7 +79,7 @@ func importNames(s source) map[string]string {
 	return names
 }
 
-// standard is the import path of each package that the rules name.
+// The map "standard" holds the import path of each package that appears in the rules.
 var standard = map[string]string{
 	"time": "time", "fmt": "fmt", "os": "os", "log": "log", "runtime": "runtime",
 }
@@ -104,7 +104,7 @@ func checkSelector(t *testing.T, s source, imports map[string]string, node *ast.
 	}
 	for _, b := range pureCalls {
 		if b.matches(imports, node) {
-			t.Errorf("%s: %s.%s: %s is pure and takes time as an argument", s.position(node), b.pkg, node.Sel.Name, s.room)
+			t.Errorf("%s: %s.%s: package %s must stay pure, so it must take the time as an argument", s.position(node), b.pkg, node.Sel.Name, s.room)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestTestsNamedInDocsExist(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found %d pages in docs (%v), want at least one", len(pages), err)
 	}
-	// A name that ends in a digit is a pattern for go test -run.
+	// The regexp skips names that end in a digit, because the docs use those as patterns for go test -run.
 	named := regexp.MustCompile("`(Test[A-Z][A-Za-z0-9]*[A-Za-z])`")
 	found := 0
 	for _, page := range pages {
@@ -47,7 +47,7 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const beginning = 25 // Entries must differ within this many bytes.
+	const beginning = 25 // Entries must differ within this many leading bytes.
 	lines := map[string]int{}
 	n := 0
 	for line := range strings.Lines(string(text)) {

@@ -15,7 +15,7 @@ import (
 var wordingRules = []struct {
 	pattern *regexp.Regexp
 	advice  string
-	// questions are exempt from the rule.
+	// If this field is true, questions are exempt from the rule.
 	questions bool
 }{
 	// A capital letter marks the start of a sentence, also in a heading, list item or table cell.

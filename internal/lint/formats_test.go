@@ -21,7 +21,7 @@ type format struct {
 	name, since, code, constant, value, drawn string
 }
 
-// noFormats are constants whose names only look like format versions.
+// noFormats lists constants whose names look like format versions, but which are not.
 var noFormats = map[string]bool{
 	"broker/internal/amqpserver/handshake.go compatibleVersion": true,
 	"broker/version.go Version":                                 true,
@@ -37,7 +37,7 @@ func TestFormatConstantsMatchTheDocs(t *testing.T) {
 			}
 		}
 		if !regexp.MustCompile(`^[0-9a-f]{7,40}$`).MatchString(f.since) {
-			t.Errorf("%s: %s has %q in the column since, want a commit", formatsPage, f.name, f.since)
+			t.Errorf("%s: %s has %q in the column 'since', want a commit hash", formatsPage, f.name, f.since)
 		}
 		if f.constant == "" {
 			continue
@@ -52,7 +52,7 @@ func TestFormatConstantsMatchTheDocs(t *testing.T) {
 		if !found {
 			t.Errorf("%s: %s: there is no constant %s: update the row", formatsPage, f.name, at)
 		} else if value != want {
-			t.Errorf("%s: %s: %s is %s and not %s: a new format needs a row with its commit, and test data in the old one",
+			t.Errorf("%s: %s: the constant %s is %s, want %s: a new format needs a row with its commit, and test data in the old format",
 				formatsPage, f.name, at, value, want)
 		}
 	}
@@ -99,7 +99,8 @@ func readFormats(t *testing.T) (formats []format) {
 // constant holds a constant's value, and the highest value in its const block.
 type constant struct{ value, highest string }
 
-// constantsByFile evaluates the constants of the broker's packages, by "file name".
+// constantsByFile evaluates the constants of the broker's packages. A key is the file's path, a space
+// and the constant's name.
 func constantsByFile(t *testing.T) map[string]constant {
 	t.Helper()
 	fileset, rooms := token.NewFileSet(), map[string][]*ast.File{}
@@ -114,7 +115,7 @@ func constantsByFile(t *testing.T) map[string]constant {
 		rooms[s.room] = append(rooms[s.room], file)
 	}
 	constants := map[string]constant{}
-	// Imports are not resolved, because no format constant depends on one.
+	// Imports are not resolved, because no format constant depends on an imported name.
 	config := types.Config{Importer: noImports{}, Error: func(error) {}}
 	for room, files := range rooms {
 		info := &types.Info{Defs: map[*ast.Ident]types.Object{}}

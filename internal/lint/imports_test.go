@@ -8,15 +8,15 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// forbidden is an import rule: no package in from may import a package in to. If noTests is set,
-// tests are exempt, because they stand in for another package.
+// forbidden is an import rule: no package in the list "from" may import a package in the list "to".
+// If noTests is set, tests are exempt, because a test may play the role of another package.
 type forbidden struct {
 	from, to []string
 	noTests  bool
 	why      string
 }
 
-// ours matches every package of this module.
+// The list "ours" matches every package of this module.
 var ours = []string{""}
 
 // brokerRooms are the packages that make up a broker. Code that uses brokers only
@@ -43,18 +43,19 @@ var arrows = []forbidden{
 	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }
 
-// harness lists the packages that drive whole brokers, so they rank above package
+// harness lists the packages that drive whole brokers, so they are in a higher layer than package
 // broker.
 var harness = []string{"internal/systemtest", "internal/lint"}
 
 // testHelpers are packages that only tests may import.
 var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testsupport/testcert", "internal/testsupport/testdns"}
 
-// embedders run an in-process broker for the tests of SDK users. The rest of
-// client reaches brokers only over the network.
+// embedders are the packages that run an in-process broker for the tests of SDK users. All other
+// packages under client/ reach brokers only over the network.
 var embedders = []string{"client/mirrormqtest"}
 
-// pure packages have no I/O, clock, randomness or goroutine of their own.
+// Pure packages have no I/O, clock, randomness or goroutine of their own. This map lists the imports
+// that are forbidden in each of them.
 var pure = map[string][]string{
 	"queue":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
 	"elect":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},

@@ -102,7 +102,8 @@ func ratchet(allowed, found map[string]int) []string {
 	return faults
 }
 
-// readAllowed reads long.txt: "lines path [function]", and # comments.
+// readAllowed reads long.txt. Each line is a comment that begins with #, or has the form
+// "LENGTH PATH [FUNCTION]".
 func readAllowed(t *testing.T) map[string]int {
 	t.Helper()
 	file, err := os.Open(allowList)

@@ -45,7 +45,8 @@ var (
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// hasAnchor reports whether a page has an explicit anchor, or a heading from which GitHub derives it.
+// hasAnchor reports whether a page has the given anchor, either explicitly or as a heading from which
+// GitHub derives that anchor.
 func hasAnchor(text, anchor string) bool {
 	text = codeBlock.ReplaceAllString(text, "")
 	for _, match := range heading.FindAllStringSubmatch(text, -1) {
@@ -56,7 +57,7 @@ func hasAnchor(text, anchor string) bool {
 	return strings.Contains(text, `<a id="`+anchor+`">`)
 }
 
-// brokenLinks returns the relative links of a page whose file or anchor does not exist.
+// brokenLinks returns a page's relative links that point to a missing file or anchor.
 func brokenLinks(files fs.FS, p markdownPage) (broken []string) {
 	prose := codeSpan.ReplaceAllString(codeBlock.ReplaceAllString(p.text, ""), "code")
 	for _, match := range link.FindAllStringSubmatch(prose, -1) {

@@ -16,7 +16,8 @@ var mayReflect = map[string]string{
 	"protobuf": "creates messages of the caller's type",
 }
 
-// Both packages can reach a library's private fields, which any new version may change.
+// The packages unsafe and reflect can reach a library's private fields, which any new version of the
+// library may change.
 func TestUnsafeAndReflectStayWhereTheyAreAllowed(t *testing.T) {
 	for _, s := range sources(t) {
 		if s.test || within(s.room, testHelpers...) {

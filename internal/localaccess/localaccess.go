@@ -1,7 +1,8 @@
 // Package localaccess lets a user who can read a broker's data directory manage the broker without
 // a password. At each start, the broker writes a file there with the URL of its HTTP API and a new
-// token. It deletes the file when it stops. A crash leaves the file behind, so commands verify the
-// listener's identity before they send a secret: see Access.Dial.
+// token. The broker deletes the file when it stops. After a crash the file stays, and another program
+// may take the port. So commands verify the listener's identity before they send a secret: see
+// Access.Dial.
 package localaccess
 
 import (
@@ -24,12 +25,13 @@ type Access struct {
 	PID    int    `json:"pid"`    // its process id; 0 for release 0.2.0
 	API    string `json:"api"`    // its URL; "" if it serves no plain HTTP
 	Token  string `json:"token"`
-	// Key is the secret with which the broker proves its identity. It is never sent. Release 0.2.0
-	// has none.
+	// Key is the secret with which the broker proves its identity. The key is never sent. Files from
+	// release 0.2.0 have no key.
 	Key string `json:"key"`
 }
 
-// New returns an Access with a new token and key. http is the address of the HTTP listener, or nil.
+// New returns an Access with a new token and key. The argument "http" is the address of the HTTP
+// listener, or nil.
 func New(broker string, http net.Addr) *Access {
 	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}
 	if tcp, is := http.(*net.TCPAddr); is {
@@ -42,13 +44,13 @@ func New(broker string, http net.Addr) *Access {
 	return a
 }
 
-// Write stores a in a data directory, replacing any older file.
+// Write stores the Access in a data directory, replacing any older file.
 func (a *Access) Write(data string) error {
 	text, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(data, fileName+".*") // With mode 600.
+	file, err := os.CreateTemp(data, fileName+".*") // CreateTemp uses mode 0600.
 	if err != nil {
 		return err
 	}
@@ -65,7 +67,7 @@ func (a *Access) Write(data string) error {
 	return err
 }
 
-// Remove deletes the file from a data directory, if it exists.
+// Remove deletes the access file from a data directory, if the file exists.
 func Remove(data string) error {
 	if err := os.Remove(filepath.Join(data, fileName)); !errors.Is(err, os.ErrNotExist) {
 		return err

@@ -21,7 +21,7 @@ const (
 
 	challengeHeader = "X-Challenge"
 	proofHeader     = "X-Proof"
-	// proofTime and maxAnswer (in bytes) bound the listener's answer.
+	// proofTime limits the wait for the listener's answer. maxAnswer limits its size in bytes.
 	proofTime = 30 * time.Second
 	maxAnswer = 4096
 )
@@ -29,7 +29,7 @@ const (
 // ErrNotTheBroker is returned when another program listens at the broker's address.
 var ErrNotTheBroker = errors.New("the program that listens there is not the broker of this data directory")
 
-// proof returns the HMAC of a challenge. It includes the client's address, so that a program
+// proof returns the HMAC of a challenge. The HMAC also covers the client's address, so that a program
 // between client and broker can't relay the proof.
 func (a *Access) proof(client, challenge string) string {
 	mac := hmac.New(sha256.New, []byte(a.Key))
@@ -43,8 +43,9 @@ func (a *Access) Prove(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// Dial is a DialContext for http.Transport. It returns a connection on which the listener has proved that it knows the
-// key. Each connection needs its own proof, because the broker may crash between two requests.
+// Dial is a DialContext for http.Transport. It returns a connection on which the listener has proved
+// that it knows the key. Each connection needs its own proof, because the broker may crash between
+// two requests, and another program may then take its port.
 func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()

@@ -5,7 +5,7 @@ import "github.com/KimMachineGun/automemlimit/memlimit"
 
 // Memory returns the available memory in bytes, or 0 if unknown. That is the machine's memory or
 // the lowest limit of the process's control groups, whichever is less. The kernel kills a process
-// that exceeds it.
+// that exceeds this amount.
 func Memory() int64 { return smallest(memlimit.FromSystem, memlimit.FromCgroup) }
 
 // smallest returns the lowest limit, ignoring sources that fail or have no limit.

@@ -1,4 +1,4 @@
-// Package page serves the operators' web page. Its static files are built from the directory web.
+// Package page serves the operators' web page. Its static files are built from the directory "web".
 // The page fetches all its data from the HTTP API.
 package page
 
@@ -17,8 +17,8 @@ import (
 //go:embed built
 var built embed.FS
 
-// policy is the Content Security Policy. It forbids loading from other origins, and framing the
-// page.
+// policy is the Content Security Policy. It forbids the page to load anything from other origins, and
+// forbids other pages to embed it in a frame.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // file is one static file of the page.

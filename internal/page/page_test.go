@@ -22,7 +22,7 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 	}
 	first := get("/")
 	if first.Code != 200 || !strings.Contains(first.Body.String(), `src="page.js"`) || !strings.Contains(first.Header().Get("Content-Security-Policy"), "default-src 'none'") {
-		t.Errorf("GET /: %d %v %.200s, want 200, page.js and a Content-Security-Policy", first.Code, first.Header(), first.Body)
+		t.Errorf("GET / answered %d with the headers %v and the body %.200s, want 200, page.js and a Content-Security-Policy", first.Code, first.Header(), first.Body)
 	}
 	if w := get("/", "If-None-Match", first.Header().Get("ETag")); w.Code != 304 || w.Body.Len() > 0 {
 		t.Errorf("GET / with the ETag: got status %d and %d bytes, want an empty 304", w.Code, w.Body.Len())
@@ -43,7 +43,7 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 		t.Errorf("a first view loads %d bytes of static files, want at most 100,000", size)
 	}
 	if w := get("/licenses.txt"); !strings.Contains(w.Body.String(), "MIT") {
-		t.Errorf("licences: %.200s, want the MIT licence", w.Body)
+		t.Errorf("/licenses.txt is %.200s, want it to contain the MIT licence", w.Body)
 	}
 	if w := get("/elsewhere"); w.Code != 404 {
 		t.Errorf("GET of an unknown path: got status %d, want 404", w.Code)

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// Literal returns a text that occurs in every name that matches, or "" if it finds none.
+// Literal returns a substring that every matching name contains, or "" if it can't find one.
 func (m *Matcher) Literal() string {
 	if len(m.alternatives) != 1 {
 		return ""
@@ -22,7 +22,7 @@ func (m *Matcher) Literal() string {
 func literal(e *syntax.Regexp) (longest string) {
 	switch {
 	case e.Op == syntax.OpLiteral && e.Flags&syntax.FoldCase == 0:
-		// U+FFFD also matches bytes that are not UTF-8.
+		// Cut the literal at U+FFFD, because that rune also matches bytes that are not valid UTF-8.
 		longest, _, _ = strings.Cut(string(e.Rune), string(utf8.RuneError))
 	case e.Op == syntax.OpConcat || e.Op == syntax.OpCapture:
 		for _, part := range e.Sub {

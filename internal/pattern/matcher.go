@@ -11,15 +11,15 @@ import (
 //
 // RE2 has no lookaheads. Engines that have them can take unbounded time, so brokers might reach
 // different results. Matcher therefore splits off the lookaheads at the start of each alternative,
-// and matches them as separate expressions at the same position. It rejects other lookaheads, and
-// backreferences.
+// and matches them as separate expressions at the same position. It rejects backreferences, and
+// lookaheads in any other place.
 type Matcher struct{ alternatives []alternative }
 
-// alternative matches at a position if rest and all positive lookaheads match, and no negative
-// lookahead does.
+// An alternative matches at a position if the expression "rest" and all positive lookaheads match
+// there, and no negative lookahead does.
 type alternative struct {
-	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where rest begins
-	rest     *regexp.Regexp   // anchored too, if there are lookaheads
+	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where "rest" begins
+	rest     *regexp.Regexp   // the expression after the lookaheads; anchored if there are any
 	anywhere bool             // the match may begin at any position of the name
 }
 
@@ -128,7 +128,7 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 
 // compileAt compiles an expression anchored at the start of the input.
 func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
-	if _, err := compileOwn(flags+text, maxSteps); err != nil { // An unbalanced ")" must not close the wrapping group.
+	if _, err := compileOwn(flags+text, maxSteps); err != nil { // Check the text alone first: an unbalanced ")" would close the group added below.
 		return nil, err
 	}
 	return compileOwn(flags+`\A(?:`+text+")", maxSteps)
@@ -157,8 +157,8 @@ func cutFlags(text string) (flags, rest string) {
 	return "", text
 }
 
-// laterFlags returns the rest of text from its first flag group, such as (?i), or "" if there is
-// none.
+// laterFlags returns the part of text that begins at its first flag group, such as (?i). It returns
+// "" if there is no flag group.
 func laterFlags(text string) (found string) {
 	scan(text, func(at, _ int) bool {
 		if flags, _ := cutFlags(text[at:]); flags != "" {

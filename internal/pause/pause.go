@@ -48,8 +48,8 @@ func (d *Detector) Epoch() uint32 {
 }
 
 // count records a pause that has just ended. It counts the pause once, even if several goroutines
-// notice it. It updates epoch before seen, so a goroutine that sees the new time also sees the new
-// epoch.
+// notice it. It updates d.epoch before d.seen, so a goroutine that reads the new time also reads the
+// new epoch.
 func (d *Detector) count(now int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -70,8 +70,8 @@ func (d *Detector) Assume() {
 	}
 }
 
-// Suspend turns detection off until Resume. A standalone broker needs none, because no other broker
-// can take over its work. Beat need not be called meanwhile.
+// Suspend turns detection off until Resume. A standalone broker needs no detection, because no other
+// broker can take over its work. Beat need not be called while detection is off.
 func (d *Detector) Suspend() { d.off.Store(true) }
 
 func (d *Detector) Resume() {
@@ -81,7 +81,7 @@ func (d *Detector) Resume() {
 
 // Beat records that the process is running. Call it at intervals much shorter than Threshold.
 func (d *Detector) Beat() {
-	// The clock is read once: a pause between two readings would go unnoticed.
+	// Read the clock only once, because a pause between two readings would go unnoticed.
 	now := int64(d.now().Sub(d.began))
 	d.count(now)
 	d.seen.Store(now)

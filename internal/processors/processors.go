@@ -6,9 +6,10 @@
 // one processor, the goroutines run one after another on the same thread. For messages that arrive
 // one at a time, the wake-ups were a fifth of the confirm latency.
 //
-// A program on a busy machine uses little CPU time too, but must keep all processors: with one, all
-// its goroutines stall whenever the kernel makes that one thread wait. The run-queue delay
-// distinguishes the two cases. Only Linux reports it, so other systems keep all processors.
+// Low CPU use can mean that the program is idle, or that a busy machine gives it little CPU time. In
+// the second case the program must keep all processors: with one processor, all its goroutines stall
+// whenever the kernel makes that one thread wait. The run-queue delay distinguishes the two cases.
+// Only Linux reports this delay, so on other systems the program keeps all processors.
 package processors
 
 import (
@@ -30,7 +31,7 @@ const (
 	highLoad, lowLoad = 0.75, 0.6
 	// quietPeriods is the number of consecutive periods of low load before switching to one processor.
 	quietPeriods = 10
-	// While the load is below idle, it is sampled only every idlePeriod.
+	// While the load is below the threshold "idle", the sampling interval is idlePeriod.
 	idle       = 0.05
 	idlePeriod = 5 * period
 )
@@ -53,7 +54,7 @@ func Count() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// use switches Go to one processor or to all.
+// use switches Go to one processor if its argument is true, and otherwise to all processors.
 func use(one bool) {
 	fullCount.Lock()
 	defer fullCount.Unlock()
@@ -65,10 +66,10 @@ func use(one bool) {
 	fullCount.processors = 0
 }
 
-// Follow limits Go to one processor while the load is low, and restores the default otherwise,
-// until ctx ends. It does nothing if GOMAXPROCS is set, if there is only one processor, or if the
-// system does not report CPU time and run-queue delay. It affects the whole process, so libraries
-// must not call it.
+// Follow runs until ctx ends. It limits Go to one processor while the load is low, and restores the
+// default while the load is high. It does nothing if GOMAXPROCS is set, if there is only one
+// processor, or if the system does not report CPU time and run-queue delay. It affects the whole
+// process, so libraries must not call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
 	used, ok := cpuTime()
 	starved := NewStarvation()

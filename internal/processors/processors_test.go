@@ -13,7 +13,7 @@ func TestGovernorUsesOneProcessorUnderLowLoad(t *testing.T) {
 	type looks struct {
 		n    int
 		load float64
-		one  bool // expected after the last sample
+		one  bool // whether the governor should use one processor after the last sample
 	}
 	for name, steps := range map[string][]looks{
 		"sustained low load":         {{9, 0.1, false}, {1, 0.1, true}},

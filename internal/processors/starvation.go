@@ -9,24 +9,26 @@ import (
 
 const (
 	// sampleEvery is how often the run-queue delay is read. A read opens one file per thread, which
-	// is too costly for every call of Look. A call that is at least lateLook overdue reads it at
-	// once.
+	// is too costly for every call of Look. But if a call of Look is late by at least lateLook, it
+	// reads the delay at once.
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
-	// A process is starved if its threads' total run-queue delay reaches both starvedShare of the
-	// elapsed time and starvedRatio times their run time. Brokers and clients that merely share a
-	// small machine wait about as long as they run.
+	// A process is starved if its threads' total run-queue delay exceeds both starvedShare × the
+	// elapsed time and starvedRatio × their run time. The ratio excludes brokers and clients that
+	// merely share a small machine: they wait about as long as they run.
 	starvedShare = 0.25
 	starvedRatio = 4
-	// starvedFor is how long a process keeps counting as starved after such a sample. Changing the
-	// number of processors stops all threads, which takes long on a busy machine.
+	// starvedFor is how long a process keeps counting as starved after a sample that shows starvation.
+	// It is long because each change of the number of processors stops all threads, which is slow on
+	// a busy machine.
 	starvedFor = 30 * time.Second
 )
 
 // ownThreads is the directory in which Linux describes the threads of this process.
 const ownThreads = "/proc/self/task"
 
-// schedule is how long the threads of a process have run, and have waited for a processor.
+// A schedule records how long a process's threads have run, and how long they have waited for a
+// processor.
 type schedule struct{ ran, waited time.Duration }
 
 // readSchedule sums the schedstat files of all threads. It returns false if the system has none.
@@ -53,10 +55,10 @@ type Starvation struct {
 	until     time.Time // the process counts as starved until then
 }
 
-// NewStarvation watches this process. One goroutine owns the result.
+// NewStarvation returns a Starvation that watches this process. It is not safe for concurrent use.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. late is how overdue this call is.
+// Look reports whether the process counts as starved. The argument "late" is how overdue this call is.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)
@@ -64,7 +66,8 @@ func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	return now.Before(s.until)
 }
 
-// sample compares the schedule with the last one. It returns false if it can't read the schedule.
+// sample reads the threads' run and wait times, and compares them with the previous sample. It returns
+// false if it can't read them.
 func (s *Starvation) sample(now time.Time) bool {
 	total, ok := readSchedule(s.threads)
 	if !ok {

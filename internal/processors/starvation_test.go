@@ -43,10 +43,10 @@ func TestRunQueueDelayDistinguishesStarvedFromIdle(t *testing.T) {
 			writeSchedule(t, s.threads, schedule{time.Hour + c.schedule.ran, time.Hour + c.schedule.waited})
 			now = now.Add(c.after)
 			if got := s.Look(now, c.late); got != c.want {
-				t.Errorf("starved is %v, want %v", got, c.want)
+				t.Errorf("Look returned starved = %v, want %v", got, c.want)
 			}
 			if got := s.Look(now.Add(starvedFor/2), 0); got != c.want {
-				t.Errorf("after a short quiet time starved is %v, want %v", got, c.want)
+				t.Errorf("after a short quiet time, Look returned starved = %v, want %v", got, c.want)
 			}
 			if s.Look(now.Add(starvedFor), 0) {
 				t.Error("after a long quiet time the process should not count as starved")

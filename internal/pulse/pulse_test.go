@@ -14,7 +14,7 @@ func TestTimersFireAtMultiplesOfTheirInterval(t *testing.T) {
 		{1020 * ms, 100 * ms, 80 * ms},
 		{1020 * ms, 1000 * ms, 980 * ms},
 		{1001 * ms, 50 * ms, 49 * ms}, // The timer fired a little late.
-		{1049 * ms, 50 * ms, 51 * ms}, // Too soon to be worth a wake-up.
+		{1049 * ms, 50 * ms, 51 * ms}, // The next multiple is too close to be worth a wake-up.
 	} {
 		if got := until(time.Unix(1000, 0).Add(c.now), c.interval); got != c.want {
 			t.Errorf("until(%v, %v) = %v, want %v", c.now, c.interval, got, c.want)
@@ -28,7 +28,7 @@ func TestWithinAlignsNearbyDeadlines(t *testing.T) {
 		{1 * ms, 5000 * ms, 4999 * ms},
 		{249 * ms, 5000 * ms, 4751 * ms},
 		{100 * ms, 200 * ms, 150 * ms},
-		{200 * ms, 200 * ms, 100 * ms}, // Never less than half.
+		{200 * ms, 200 * ms, 100 * ms}, // The result is never less than half of the wait.
 	} {
 		if got := within(time.Unix(1000, 0).Add(c.now), c.wait); got != c.want {
 			t.Errorf("within(%v, %v) = %v, want %v", c.now, c.wait, got, c.want)

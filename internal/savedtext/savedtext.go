@@ -57,7 +57,7 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 	if !bytes.Contains(text, []byte("\n")) {
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // classic Mac OS line endings
 	}
-	// Concatenated files have marks in the middle.
+	// Concatenated files have byte-order marks in the middle.
 	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")), nil
 }
 
@@ -103,8 +103,8 @@ func (r *reader) Read(b []byte) (int, error) {
 }
 
 // utf16Order detects UTF-16 by its byte-order mark, or by the zero bytes in two leading Latin
-// characters. UTF-8 text begins with neither. It peeks at as few bytes as possible, because further
-// input may be slow to arrive.
+// characters. UTF-8 text begins with neither. The function peeks at as few bytes as possible, because
+// further input may be slow to arrive.
 func utf16Order(r *bufio.Reader) (order unicode.Endianness, is bool) {
 	// Ignore errors: the next Read reports them.
 	head, _ := r.Peek(1)

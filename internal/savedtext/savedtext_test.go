@@ -40,7 +40,7 @@ func TestReadNormalizesEncodingsAndLineEndings(t *testing.T) {
 		for _, r := range []io.Reader{strings.NewReader(saved), iotest.OneByteReader(strings.NewReader(saved))} {
 			text, err := Read(r, int64(len(saved)))
 			if err != nil || string(text) != want || Check(text) != nil {
-				t.Errorf("%s: Read returned %q, %v and Check %v; want %q", name, text, err, Check(text), want)
+				t.Errorf("%s: Read returned %q, %v, and Check returned %v; want %q and no errors", name, text, err, Check(text), want)
 			}
 		}
 	}

@@ -5,9 +5,9 @@
 // A connection that waits for a slot uses no CPU. Its input accumulates meanwhile, which makes
 // batches larger.
 //
-// With 2,000 clients overloading three brokers on one core, slots raise throughput by half, and
-// leaders no longer change every second. Slots can't help if the operating system gives a broker no
-// CPU for a second. The other brokers then rightly treat it as stopped.
+// With 2,000 clients overloading three brokers on one core, slots raise throughput by half. They also
+// keep the leaders stable, which otherwise change every second. Slots can't help if the operating
+// system gives a broker no CPU for a second. The other brokers then rightly treat it as stopped.
 //
 // A goroutine must not block while it holds a slot. It releases the slot before it waits for a
 // socket, a long-held lock, or another goroutine.
@@ -22,7 +22,8 @@ type Slots struct{ free chan struct{} }
 // another.
 const slotsPerProcessor = 2
 
-// New returns count slots, or slotsPerProcessor for each processor when count is 0.
+// New returns a semaphore with the given number of slots. If count is 0, the number is
+// slotsPerProcessor for each processor.
 func New(count int) *Slots {
 	if count == 0 {
 		count = slotsPerProcessor * processors.Count()
@@ -37,8 +38,8 @@ type Slot struct {
 	held bool
 }
 
-// Begin waits for a slot, first come, first served. It does nothing if the goroutine
-// has one.
+// Begin waits for a slot, first come, first served. It does nothing if the goroutine already holds a
+// slot.
 func (s *Slot) Begin() {
 	if s.Of != nil && !s.held {
 		s.Of.free <- struct{}{}

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// A broker gets slots for all processors even if it starts while limited to one, for example after
-// a long wait for other brokers.
+// A broker gets slots for all processors even if it creates them while it is limited to one
+// processor. That can happen after a long wait for other brokers.
 func TestSlotCountCoversAllProcessors(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
@@ -27,7 +27,7 @@ func TestSlotCountCoversAllProcessors(t *testing.T) {
 		}()
 		<-time.After(time.Second)
 		if got := cap(New(0).free); got != want {
-			t.Errorf("%d slots, want %d", got, want)
+			t.Errorf("New(0) has %d slots, want %d", got, want)
 		}
 		end()
 		<-done

@@ -21,9 +21,9 @@ type Limit struct {
 	most int
 	mu   struct {
 		sync.Mutex
-		open      map[net.Conn]*list.Element // element of newcomers or abandoned; nil for kept sockets
-		newcomers list.List                  // closable values, oldest first
-		abandoned list.List                  // closable values, oldest first
+		open      map[net.Conn]*list.Element // the socket's element in one of the lists below; nil for kept sockets
+		newcomers list.List                  // values of type closable, oldest first
+		abandoned list.List                  // values of type closable, oldest first
 	}
 }
 
@@ -34,7 +34,7 @@ type closable struct {
 	close  func()
 }
 
-// New returns a Limit with the given maximum, or nil if most is 0.
+// New returns a Limit with the given maximum. If the maximum is 0, it returns nil, which is unlimited.
 func New(most int) *Limit {
 	if most == 0 {
 		return nil
@@ -92,8 +92,8 @@ func (l *Limit) keep(socket net.Conn) {
 	}
 }
 
-// Abandon notes that the client of a kept socket has left. Add calls evict if it needs the
-// socket's place. evict must close the socket and must not wait.
+// Abandon records that the client of a kept socket has left. If Add later needs the socket's place, it
+// calls the function "evict", which must close the socket and must not block.
 func (l *Limit) Abandon(socket net.Conn, evict func()) {
 	if l == nil {
 		return

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// newSocket returns both ends of a pipe. A read on client reveals whether socket was closed.
+// newSocket returns both ends of a pipe. A read on the client's end reveals whether the other end was
+// closed.
 func newSocket() (socket, client net.Conn) { return net.Pipe() }
 
 func isClosed(client net.Conn) bool {

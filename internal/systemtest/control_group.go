@@ -17,8 +17,9 @@ type ControlGroup struct {
 	Version int // 1 or 2
 }
 
-// NewControlGroup makes a group with one controller, such as "cpu" or "memory", and removes it
-// when the test ends. It needs root. The test must end the group's processes in a later Cleanup.
+// NewControlGroup makes a group with one controller, such as "cpu" or "memory", and removes the group
+// when the test ends. It needs root. The test must end the group's processes in a Cleanup that it
+// registers after this call, so that this Cleanup runs before the removal.
 func NewControlGroup(t testing.TB, controller string) (ControlGroup, error) {
 	parent := ControlGroup{Dir: "/sys/fs/cgroup", Version: 2}
 	unified := parent.Set("cgroup.subtree_control", "+"+controller)

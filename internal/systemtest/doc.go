@@ -17,5 +17,5 @@
 //	recheck      the rules by which CI repeats a failed test
 //	wine         the build for Windows, under Wine               make windows
 //
-// Each has its own directory. Package pods parses the Kubernetes manifests for them.
+// Each suite has its own directory. Package pods parses the Kubernetes manifests for the suites.
 package systemtest

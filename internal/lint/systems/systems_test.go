@@ -51,12 +51,12 @@ func TestPlatformSpecificCompileErrorIsFound(t *testing.T) {
 			got[k] = filepath.Base(got[k])
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("%s: faults %q, want %q", system, got, want)
+			t.Errorf("the compile errors for %s are %q, want %q", system, got, want)
 		}
 	}
 }
 
-// listed is a package in the output of `go list`.
+// The type "listed" describes a package in the output of `go list`.
 type listed struct {
 	ImportPath string // "log [log.test]" is log together with its tests
 	Dir        string
@@ -66,7 +66,7 @@ type listed struct {
 }
 
 // faults type-checks the packages of the module in dir, with their tests, for the given operating
-// system. It returns each fault once, sorted.
+// system. It returns each compile error once, sorted.
 func faults(t *testing.T, dir, system string) []string {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")

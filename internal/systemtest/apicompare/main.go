@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// leastPasses is how many tests RabbitMQ 3.10 must pass. A broken RabbitMQ would otherwise excuse
-// every failure on MirrorMQ.
+// leastPasses is how many tests RabbitMQ 3.10 must pass. Without this minimum, a broken RabbitMQ
+// setup would excuse every failure on MirrorMQ.
 const leastPasses = 150
 
 func main() {

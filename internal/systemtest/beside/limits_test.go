@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// refused retries until the broker refuses, and checks the error. RabbitMQ's counts lag briefly.
+// refused calls the function "try" until the broker refuses, and checks the error. It retries because
+// RabbitMQ's counts lag briefly.
 func (a asked) refused(code int, text string, try func() error) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
@@ -40,7 +41,7 @@ func (a asked) connect() (*amqp.Connection, error) {
 	return conn, err
 }
 
-// another opens a connection and closes it.
+// The method "another" opens one more connection and closes it.
 func (a asked) another() error {
 	conn, err := a.connect()
 	if err == nil {

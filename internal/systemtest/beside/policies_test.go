@@ -29,7 +29,7 @@ func TestPoliciesOfQueues(t *testing.T) {
 			a.publish(name("short"), "1", "2", "3", "4")
 			a.put(name("short"), name("short"), `"max-length":2`)
 			a.has(name("short"), "3", "4")
-			// The smaller limit wins, regardless of its source.
+			// The smaller limit wins, whether it comes from a policy or from an operator policy.
 			a.expect("PUT", "operator-policies/%2f/"+name("cap"), `{"pattern":"^`+name("short")+`","apply-to":"queues","definition":{"max-length":1}}`, 201, "")
 			a.has(name("short"), "4")
 			a.become("GET", "queues/%2f/"+name("short"), "", 200, `"effective_policy_definition":{"max-length":1}`)
@@ -38,14 +38,14 @@ func TestPoliciesOfQueues(t *testing.T) {
 			a.publish(name("short"), "5", "6", "7")
 			a.has(name("short"), "4", "5", "6", "7")
 
-			// A TTL applies only to later messages.
+			// A TTL from a new policy applies only to messages that are published later.
 			a.declare(name("brief"), of)
 			a.publish(name("brief"), "old")
 			a.put(name("brief"), name("brief"), `"message-ttl":200`)
 			a.publish(name("brief"), "new")
 			a.has(name("brief"), "old")
 
-			// Dead letters use the queue's own exchange and the policy's routing key.
+			// Dead letters use the exchange from the queue's arguments, and the routing key from the policy.
 			a.declare(name("dead"), "")
 			a.declare(name("kept"), of+`,"x-dead-letter-exchange":""`)
 			a.put(name("kept"), name("kept"), fmt.Sprintf(`"dead-letter-exchange":"amq.fanout","dead-letter-routing-key":%q`, name("dead")))

@@ -17,7 +17,7 @@ import (
 var routingSeed = flag.Uint64("routing-seed", 0, "with -rabbitmq: the seed of the random topologies")
 
 // routedByRabbitMQ is the digest of RabbitMQ 3.10.8's deliveries and returns with seed 0.
-// A run with -rabbitmq checks it, and shows the differences line by line.
+// A run with -rabbitmq checks this digest, and shows line by line how the two brokers differ.
 const routedByRabbitMQ = "e9289f87097e8245"
 
 const topologies, messagesEach = 40, 50
@@ -36,7 +36,8 @@ func TestRandomTopologiesRouteAsInRabbitMQ(t *testing.T) {
 	}
 }
 
-// reportMissing fails the test if any of lines is missing from others. Both lists are sorted.
+// reportMissing fails the test if the first list has lines that the second list lacks. Both lists are
+// sorted.
 func reportMissing(t *testing.T, label string, lines, others []string) {
 	t.Helper()
 	var missing []string
@@ -49,11 +50,12 @@ func reportMissing(t *testing.T, label string, lines, others []string) {
 		}
 	}
 	if len(missing) > 0 {
-		t.Errorf(systemtest.BrokenPromise+"%s has %d deliveries, want none. The first:\n%s", label, len(missing), strings.Join(missing[:min(len(missing), 10)], "\n"))
+		t.Errorf(systemtest.BrokenPromise+"%s made %d of the deliveries, want both brokers to make the same deliveries. The first of them:\n%s", label, len(missing), strings.Join(missing[:min(len(missing), 10)], "\n"))
 	}
 }
 
-// playTopologies returns a line for each delivery and return, sorted.
+// playTopologies declares random topologies and publishes through them. It returns a sorted list with
+// a line for each delivery and each basic.return.
 func playTopologies(a asked) (lines []string) {
 	conn, err := amqp.Dial(a.amqp)
 	a.must(err)
@@ -76,7 +78,7 @@ func playTopologies(a asked) (lines []string) {
 }
 
 // A topology has layers of exchanges and queues. Bindings stay within a layer, and dead letters
-// go to the next one, so that a message is dead-lettered at most twice.
+// go to the next layer, so that a message is dead-lettered at most twice.
 const layers, perLayer = 3, 4
 
 type randomTopology struct {

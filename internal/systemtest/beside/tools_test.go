@@ -85,7 +85,7 @@ func (a asked) lacking(path, fields string) string {
 			found = found.Get(path)
 		}
 		if !isKind(found, kind) {
-			return fmt.Sprintf("%s is %q, want %s", path, found.Raw, kind)
+			return fmt.Sprintf("the field %s is %q, want a value of type %s", path, found.Raw, kind)
 		}
 	}
 	return ""

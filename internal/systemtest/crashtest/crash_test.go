@@ -173,7 +173,7 @@ func damage(t *testing.T, random *rand.Rand, data string) string {
 	switch random.IntN(4) {
 	case 1:
 		how = "half a record"
-		// The segment begins with a whole record, so a prefix of it looks like a torn write.
+		// The segment begins with a whole record, so a copy of its first bytes looks like a torn write.
 		if len(content) > 8 {
 			junk = content[:1+random.IntN(min(len(content)/2, 30))]
 		}
@@ -207,7 +207,7 @@ func damage(t *testing.T, random *rand.Rand, data string) string {
 // recordHeader is the size of a record's header in package log.
 const recordHeader = 25
 
-// tailSegment returns the newest file of tidwall/wal, whose names are 20 digits.
+// tailSegment returns the log's newest segment file. The library tidwall/wal names segments with 20 digits.
 func tailSegment(t *testing.T, data string) string {
 	t.Helper()
 	newest := ""

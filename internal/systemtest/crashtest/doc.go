@@ -4,7 +4,7 @@
 //
 //   - every confirmed message is delivered at least once;
 //   - a message whose ack is known to be synced never comes back. To learn that
-//     an ack is synced, a client then publishes a message on the same connection
+//     an ack is synced, a client follows it with a publish on the same connection
 //     and into the same group, and waits for the confirm;
 //   - each consumer receives each publisher's messages in order.
 //

@@ -14,8 +14,8 @@ type id struct {
 
 func (i id) String() string { return fmt.Sprintf("publisher %d message %d", i.publisher, i.seq) }
 
-// encode returns the message's body: the id, followed by bytes derived from it, so that decode
-// detects a mixed-up body.
+// encode returns the message's body: the id, followed by bytes derived from the id. These bytes let
+// decode detect a body that is mixed up with another.
 func (i id) encode(size int) []byte {
 	body := make([]byte, max(size, 12))
 	binary.BigEndian.PutUint32(body, i.publisher)
@@ -64,8 +64,8 @@ func (l *ledger) confirm(i id) {
 	l.mu.confirmed[i] = true
 }
 
-// deliver records a delivery. last is the previous seq that this consumer got from the same
-// publisher, or 0.
+// deliver records a delivery. The argument "last" is the previous sequence number that this consumer
+// got from the same publisher, or 0.
 func (l *ledger) deliver(i id, last uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,7 +25,8 @@ var binary = flag.String("binary", "", "path of the mirrormq program")
 const (
 	brokers = 3
 	window  = 20 * time.Second // the interval over which rates are computed
-	// tolerance is how far a rate may be off: Prometheus scrapes once a second.
+	// tolerance is the allowed relative error of a rate. Rates are inexact because Prometheus scrapes
+	// only once a second.
 	tolerance = 0.15
 )
 
@@ -92,7 +93,7 @@ func ask(t *testing.T, b *launch.Broker, path string, v any) {
 	must(t, readURL(t.Context(), strings.Replace(b.HTTPURL(), "http://", "http://guest:guest@", 1)+"/api/"+path, v))
 }
 
-// keep leaves some messages ready and some unacknowledged.
+// keep publishes messages that stay in their queues: some stay ready, and some stay unacknowledged.
 func keep(t *testing.T, c *client) {
 	for q, n := range map[string]int{"waiting": waiting, "held": held} {
 		_, err := c.plain.QueueDeclare(q, true, false, false, false, nil)
@@ -134,11 +135,11 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 	return want
 }
 
-// loose maps the gauges that drift by themselves to their relative tolerance.
+// The map "loose" holds the relative tolerance of each gauge that drifts without any load.
 var loose = map[string]float64{"mem_used": 0.5, "disk_free": 0.05, "fd_used": 0.2, "uptime": 0.3, "entries": 0.05}
 
-// check runs a dashboard's queries for the listed metrics. One call covers either the counters or
-// the other metrics.
+// check runs a dashboard's query for each metric in the file "metrics". If the argument "counters" is
+// true, it checks only the counters, and otherwise only the other metrics.
 func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want map[string]float64) {
 	text, err := os.ReadFile("metrics")
 	must(t, err)
@@ -182,7 +183,7 @@ func compare(is string, got float64, want map[string]float64, off float64) error
 	return nil
 }
 
-// ourOwn checks that the expressions of our own dashboard and alerts evaluate.
+// ourOwn checks that Prometheus can evaluate the expressions of MirrorMQ's own dashboard and alerts.
 func ourOwn(t *testing.T, p *prometheus) {
 	text, err := os.ReadFile("../../../packaging/monitoring/dashboard.json")
 	must(t, err)

@@ -13,7 +13,7 @@ import (
 
 const (
 	smallBody, largeBody = 50, 5000
-	waiting, held        = 7, 5 // messages that stay ready, and that stay unacknowledged
+	waiting, held        = 7, 5 // how many messages stay ready, and how many stay unacknowledged
 )
 
 // load runs a mix of operations on all brokers and counts them.
@@ -129,7 +129,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// consume acks deliveries. If twice is set, it first requeues each message once.
+// consume acks deliveries. If the argument "twice" is true, it first requeues each message once.
 func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 	for d := range deliveries {
 		c.count("delivered", 1)

@@ -21,8 +21,8 @@ import (
 // prometheus is a Prometheus server that scrapes the brokers every second.
 type prometheus struct{ url string }
 
-// startPrometheus starts a server that scrapes the addresses in rabbitmq for RabbitMQ's metric
-// names, and the addresses in own for ours.
+// startPrometheus starts a server that scrapes two lists of addresses. The first list serves metrics
+// under RabbitMQ's names, and the second under MirrorMQ's names.
 func startPrometheus(t *testing.T, rabbitmq, own []string) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
@@ -81,7 +81,7 @@ func readURL(ctx context.Context, address string, v any) error {
 	return json.Unmarshal(text, v)
 }
 
-// eventually calls try until it succeeds, for up to 30 s.
+// eventually calls the function "try" until it succeeds, for up to 30 s.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

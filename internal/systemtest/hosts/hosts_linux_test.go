@@ -65,7 +65,7 @@ type bed struct {
 	t       *testing.T
 	network *Network
 	cluster *testcluster.Cluster
-	// Each load has its own queue, named "of b1" and so on.
+	// Each load (a set of clients) has its own queue. The queues are named "of b1", "of b2" and so on.
 	loads []*testcluster.Load
 	// restarted means that clients lost their connections, so redeliveries are expected.
 	restarted bool
@@ -93,7 +93,8 @@ func newBed(t *testing.T, hosts int) *bed {
 	return b
 }
 
-// A namespace outlives its name while anything refers to it, such as a closing socket.
+// A network namespace outlives the deletion of its name while anything still refers to the namespace,
+// such as a closing socket.
 func TestHostsCanBeRecreatedImmediately(t *testing.T) {
 	first := newBed(t, 2)
 	held, err := os.Open("/run/netns/h2")
@@ -137,8 +138,8 @@ func (b *bed) start(config testcluster.Config) {
 	b.spread()
 }
 
-// spread makes each broker lead its queue, if all brokers have a copy. If two queues share a group,
-// the second queue's broker leads both.
+// spread makes each broker the leader of the queue that is named after it, if all brokers have a copy.
+// If two queues share a group, the second queue's broker leads both.
 func (b *bed) spread() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
@@ -179,7 +180,8 @@ func (b *bed) must(err error) {
 	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
 
-// during changes the network, and fails if any client stalls within the given time afterwards.
+// The method "during" calls the function "do" to change the network. It fails the test if any client
+// stalls within the given time afterwards.
 func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	b.t.Helper()
 	for _, l := range b.loads {
@@ -219,7 +221,7 @@ func (b *bed) judge() {
 	b.must(errors.Join(drained...))
 }
 
-// times returns the full duration if -long is set, and otherwise the short one.
+// The function "times" returns the full duration if -long is set, and otherwise the short one.
 func times(short, full time.Duration) time.Duration {
 	if *long {
 		return full
@@ -230,11 +232,11 @@ func times(short, full time.Duration) time.Duration {
 const (
 	// copies is the number of copies of each queue.
 	copies = 3
-	// stands is how long clients may stall. Brokers need under a second to distinguish a silent link
-	// from a slow one; the rest allows for a loaded machine.
+	// The constant "stands" is how long clients may stall. Brokers need under a second to distinguish a
+	// silent link from a slow one; the remaining time allows for a loaded machine.
 	stands = 2500 * time.Millisecond
-	// meets is how long new brokers may take to connect to one another. Until then they can't
-	// distinguish a cut link from one that is not up yet.
+	// The constant "meets" is how long new brokers may take to connect to one another. Until then they
+	// can't distinguish a cut link from one that is not up yet.
 	meets = 2500 * time.Millisecond
 )
 
@@ -267,8 +269,8 @@ func TestOneLinkOfFiveIsCut(t *testing.T) {
 	b.judge()
 }
 
-// A lossy link often goes silent. Leadership moves away from the brokers at its ends, and must not
-// move back each time the link recovers.
+// A lossy link often goes silent. Leadership moves away from the two brokers that the link connects,
+// and must not move back each time the link recovers.
 func TestOneLinkLosesPackets(t *testing.T) {
 	onlyLong(t)
 	b := start(t, 3)

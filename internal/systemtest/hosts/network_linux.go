@@ -30,7 +30,7 @@ type host struct {
 	namespace     *os.File
 }
 
-// NewNetwork creates n hosts. REQUIRES: enclose started this process.
+// NewNetwork creates n hosts. REQUIRES: the function "enclose" started this process.
 func NewNetwork(n int) (*Network, error) {
 	network := &Network{lost: make(map[direction]int)}
 	if err := run("ip link add hosts type bridge", "ip link set hosts up"); err != nil {
@@ -101,7 +101,8 @@ func (n *Network) Cut(a, b int) error { return errors.Join(n.Lose(100, a, b), n.
 // Heal restores the link between two hosts.
 func (n *Network) Heal(a, b int) error { return errors.Join(n.Lose(0, a, b), n.Lose(0, b, a)) }
 
-// dial connects from the host: a socket stays in the namespace of the thread that made it.
+// dial connects from the host. It switches the thread to the host's namespace for the call, because a
+// socket stays in the namespace of the thread that created it.
 func (h *host) dial(ctx context.Context, protocol, address string) (net.Conn, error) {
 	home, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
 	if err != nil {
@@ -131,7 +132,7 @@ func run(commands ...string) error {
 	return nil
 }
 
-// missing names a prerequisite of NewNetwork that this process lacks, or returns "".
+// The function "missing" returns a prerequisite of NewNetwork that this process lacks, or "".
 func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
@@ -162,8 +163,8 @@ func enclose(arguments ...string) int {
 	return command.ProcessState.ExitCode()
 }
 
-// prepare gives `ip netns` a private directory for its names. REQUIRES: enclose started this
-// process.
+// prepare gives `ip netns` a private directory for the names of namespaces. REQUIRES: the function
+// "enclose" started this process.
 func prepare() error {
 	return errors.Join(syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""), run("ip link set lo up"))
 }

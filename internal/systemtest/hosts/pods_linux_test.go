@@ -49,7 +49,8 @@ func podsHost(host testcluster.Host, pod pods.Pod, data string) testcluster.Host
 	return host
 }
 
-// newVolume creates a volume as for a pod with an fsGroup: owned by root, writable by the group.
+// newVolume creates a volume as Kubernetes does for a pod with an fsGroup: owned by root, and writable
+// by the group.
 func newVolume(path string, group int) error {
 	var errs []error
 	for _, dir := range []string{path, filepath.Join(path, "lost+found")} {
@@ -103,7 +104,8 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 		b.must(fmt.Errorf("mirrormq status in a pod returned %v, want output that lists the third broker:\n%s", err, status))
 	}
 
-	// The pod moves to another host. Its name still resolves to the silent old address for a while.
+	// The pod moves to another host. For a while, its name still resolves to the old address, where
+	// nothing answers.
 	moved, others := b.cluster.Brokers[1], b.cluster.Mirrors(b.cluster.Brokers[1])
 	for _, l := range b.loads {
 		l.Begin()

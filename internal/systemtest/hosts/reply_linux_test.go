@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// A reply queue exists only on its owner's broker. So no other broker can take it over when the
-// link to the responders is cut.
+// A reply queue exists only on its owner's broker. So no other broker can take the queue over when the
+// link between the owner's broker and the responder's broker is cut.
 func TestRepliesArriveThoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b := start(t, 3)
 	b.must(base.Sleep(t.Context(), meets))

@@ -45,14 +45,14 @@ func TestGoInstallsTheProgramAndTheSDK(t *testing.T) {
 	program, _, ended := strings.Cut(program, "```")
 	const urls = `"amqp://127.0.0.1:5672,amqp://127.0.0.1:5673"`
 	if !found || !ended || !strings.Contains(program, urls) {
-		t.Fatal("docs/sdk.md has no complete program with the URLs that make run serves")
+		t.Fatal("docs/sdk.md has no complete program that uses the URLs of `make run`")
 	}
 	program = "package main\n" + strings.Replace(program, urls, `"`+mirrormqtest.Start(t).URL()+`"`, 1)
 	if err := os.WriteFile(filepath.Join(u.home, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if said := u.run(t, "go", "run", "."); said != "order 1\n" {
-		t.Errorf("the guide's first program prints %q, want order 1", said)
+		t.Errorf("the guide's first program prints %q, want 'order 1'", said)
 	}
 }
 
@@ -98,8 +98,8 @@ func repository(t *testing.T, u *user) string {
 	return path
 }
 
-// proxy builds a module proxy from our module in Go's module cache, which has a proxy's layout. It
-// then removes the module from the cache.
+// proxy builds a module proxy directory from our module's files in Go's module cache. This works
+// because the cache has the same layout as a proxy. It then removes the module from the cache.
 func proxy(t *testing.T, u *user) string {
 	t.Helper()
 	path := t.TempDir()

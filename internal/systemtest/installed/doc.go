@@ -1,11 +1,11 @@
 // Package installed acts as the administrator of a Debian machine. It installs a .deb of the last
-// release, built with the current packaging, and starts the broker as the package's unit would. It
+// release, built with the current packaging, and starts the broker as the package's systemd unit would. It
 // then updates the package while messages are waiting, crashes the broker, and removes and purges
 // the package.
 //
 // systemd need not run: the test reads the unit's command, user and limits, and receives the
-// broker's notifications itself. It installs on the local machine, as root, but all writes go to a
-// private in-memory overlay that vanishes when the test exits. If MirrorMQ is already installed,
+// broker's notifications itself. The test installs on the local machine, as root, but all writes go to
+// a private in-memory overlay that vanishes when the test exits. If MirrorMQ is already installed,
 // the test does nothing.
 //
 // The package has only tests, which `make installed` runs. If they can't run they are skipped, or

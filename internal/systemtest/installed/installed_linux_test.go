@@ -135,7 +135,8 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// startsWithTheMachine installs the package on a machine without another broker.
+// startsWithTheMachine installs the package on a machine without another broker, and checks that the
+// service is enabled at boot.
 func startsWithTheMachine(t *testing.T) {
 	t.Helper()
 	if err := os.Remove("/usr/sbin/rabbitmq-server"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -158,7 +159,7 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// apt runs an apt-get command on a package. It must succeed without prompting.
+// apt runs an apt-get command on a package. The command must succeed without prompting.
 func apt(t *testing.T, do, what string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), "apt-get", do, "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0", what)
@@ -181,15 +182,15 @@ func pack(t *testing.T, dir string, more ...string) {
 	}
 	made, err := filepath.Glob(dir + "/*.deb")
 	if err != nil || len(made) != 1 {
-		t.Fatalf("built the packages %q, %v, want one", made, err)
+		t.Fatalf("the build produced the packages %q (error %v), want exactly one", made, err)
 	}
 	if err := os.Rename(made[0], filepath.Join(dir, "mirrormq.deb")); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// chooseAddresses configures free ports, as an administrator would beside another broker. It
-// returns the URL for clients.
+// chooseAddresses configures free ports, as an administrator would do if another broker uses the
+// default ports. It returns the URL for clients.
 func chooseAddresses(t *testing.T) (url string) {
 	t.Helper()
 	var lines strings.Builder
@@ -232,7 +233,7 @@ func consume(t *testing.T, url string, queues ...string) {
 	for _, queue := range queues {
 		cmd := exec.CommandContext(t.Context(), "mirrormq", "consume", queue, "--url", url, "--count", fmt.Sprint(messages))
 		if out, err := cmd.Output(); err != nil || string(out) != bodies(queue) {
-			t.Fatalf("consuming %s: %v, got %d bytes, want the %d that were published", queue, err, len(out), len(bodies(queue)))
+			t.Fatalf("consuming queue %s returned the error %v and %d bytes, want the %d bytes that were published", queue, err, len(out), len(bodies(queue)))
 		}
 	}
 }

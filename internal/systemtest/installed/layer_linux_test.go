@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// missing names a prerequisite that this machine lacks, or returns "".
+// The function "missing" describes a prerequisite that this machine lacks, or returns "".
 func missing() string {
 	if os.Geteuid() != 0 {
 		return "only root can install packages"
@@ -40,7 +40,7 @@ func missing() string {
 // inLayer is the environment variable that marks the process that runs in the overlay.
 const inLayer = "MIRRORMQ_INSTALLED"
 
-// packages is the path, inside the overlay, of the directory passed to playInLayer.
+// The constant "packages" is the path, inside the overlay, of the directory passed to playInLayer.
 const packages = "/mnt"
 
 // playInLayer runs another test of this program in a child process with an overlay. The child dies
@@ -66,7 +66,7 @@ func enterLayer(t *testing.T) {
 	t.Helper()
 	made := os.Getenv(inLayer)
 	if made == "" {
-		t.Skip("skipped: TestThePackageOnThisMachine runs it")
+		t.Skip("skipped: TestThePackageOnThisMachine runs this test in a child process")
 	}
 	layer := filepath.Join(made, "layer")
 	root := filepath.Join(layer, "root")

@@ -115,8 +115,8 @@ func start(t *testing.T) *service {
 	return s
 }
 
-// openFiles returns the unit's limit of open files, or this process's limit if that is lower: a
-// container may not be allowed to raise it.
+// openFiles returns the unit's limit of open files, or this process's limit if that is lower, because
+// a container may not be allowed to raise its own limit.
 func openFiles(t *testing.T, limit string) string {
 	t.Helper()
 	n, err := strconv.ParseUint(limit, 10, 64)
