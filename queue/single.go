@@ -8,18 +8,19 @@ import (
 // A queue with a single active consumer delivers only to the consumer that attached first. When
 // that consumer detaches, the next one becomes active.
 //
-// The active consumer must stay the same when the leader changes. So each consumer has a
+// The active consumer must stay the same when the leader changes. So each consumer has a number, its
 // precedence. The leader sends it to the consumer's gateway, which passes it to the next leader:
 //
 //  1. A consumer that is attached gets the next number.
 //  2. A consumer that becomes active gets the next number with activeFlag, before it gets any
 //     message.
-//  3. Under a new leader, the consumer with the highest number and activeFlag is active. If none
-//     has the flag, the lowest number wins. The latest activation counts, because a leader may have
-//     given up on an active consumer that then reattaches to the next leader.
-//     The same rule applies while a queue is relocated here from another group: see arrival.go.
-//  4. An active consumer that reattaches after Recovered has lost its precedence, and gets a new
-//     number.
+//  3. Under a new leader, the consumer with activeFlag and the highest number is active. If none
+//     has the flag, the lowest number wins. Several consumers may have the flag, because a leader may
+//     have given up on an active consumer that then reattaches to the next leader. The latest
+//     activation therefore counts. The same rule applies while a queue is being relocated here from
+//     another group: see arrival.go.
+//  4. An active consumer that reattaches after Recovered was called has lost its precedence, and
+//     gets a new number.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -32,7 +33,7 @@ func precedes(a, b uint64) bool {
 	return a < b
 }
 
-// Precedence returns a consumer's precedence, for Consumer.Precedence with the next leader.
+// Precedence returns a consumer's precedence, to be passed to the next leader as Consumer.Precedence.
 // It is 0 if the consumer is unknown, or its queue has no single active consumer.
 func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 	if c := d.consumers[id]; c != nil {
@@ -42,9 +43,9 @@ func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 }
 
 // NewlyActive calls fn for each consumer that became active since the last call, through a Detach
-// or Recovered. Its precedence has changed, so the caller notifies its gateway before dispatching.
-// The previous active consumer's messages may still be requeuing: the caller pauses the new consumer
-// until they are ready.
+// or Recovered. The consumer's precedence has changed, so the caller notifies the consumer's gateway
+// before dispatching. The previous active consumer's messages may still be on their way back to the
+// queue. The caller pauses the new consumer until those messages are ready.
 func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 	for _, id := range d.newlyActive {
 		if c := d.consumers[id]; c != nil && c.queue.active == c {
@@ -67,7 +68,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		return
 	}
 	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
-	decided := d.recovered && !dq.state.arriving() // Otherwise older consumers may still reattach.
+	decided := d.recovered && !dq.state.arriving() // Until this holds, older consumers may still reattach.
 	if c.Consumer.Precedence == 0 || decided && c.Consumer.Precedence >= activeFlag {
 		d.lastPrecedence++
 		c.Consumer.Precedence = d.lastPrecedence
@@ -77,13 +78,14 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		d.activate(c)
 	case dq.active == nil:
 		dq.active = c
-	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader consumers reattach in any order.
-		dq.active.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
+	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
+		dq.active.leaveList() // If that consumer was woken, wakeNext wakes the channel's next consumer.
 		dq.active = c
 	}
 }
 
-// activate makes a consumer the active one, for later leaders too.
+// activate makes a consumer the active one, and gives it a precedence that keeps it active under later
+// leaders.
 func (d *Dispatcher) activate(c *consumer) {
 	d.lastPrecedence++
 	c.Consumer.Precedence = activeFlag | d.lastPrecedence
@@ -102,7 +104,7 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if d.recovered && !dq.state.arriving() { // Otherwise an older consumer may still reattach.
+	if d.recovered && !dq.state.arriving() { // Until this holds, an older consumer may still reattach.
 		d.activate(dq.active)
 	}
 	d.newlyActive = append(d.newlyActive, dq.active.ID)

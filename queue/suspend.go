@@ -29,7 +29,7 @@ func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
 		d.noteUnackedChange(c.queue)
-		c.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
+		c.leaveList() // If the consumer was woken, wakeNext wakes the channel's next consumer.
 	}
 }
 
@@ -53,17 +53,18 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 
 // Resume ends Suspend for channels whose gateway has reconnected, and resends lost deliveries.
 //
-// has reports whether a channel received a message. If has is nil, no delivery was lost.
+// The function "has" reports whether a channel received a message. If it is nil, no delivery was lost.
 //
-// resend is called for each lost delivery, in queue order. It must not call the dispatcher.
+// The function "resend" is called for each lost delivery, in queue order. It must not call the
+// dispatcher.
 //
 // Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These
-// messages are requeuing: the caller proposes their Requeue.
+// messages are now in the state "requeuing", and the caller proposes a Requeue for them.
 //
 // Lost Get responses are not resent: the channel's next Gets return them. Resume ignores no-ack
 // deliveries: the caller tracks them and calls Resend.
 //
-// It costs O(unacked messages) for each queue from which the channels hold a message.
+// Resume costs O(unacked messages) for each queue from which the channels hold a message.
 func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []Change) {
 	resumed := map[*channel]bool{}
 	left := map[*dispatchQueue]uint32{} // how many messages the channels hold, per queue

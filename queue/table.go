@@ -11,12 +11,12 @@ import (
 //
 // In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
 // allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
-// few times the size of its remaining keys. A few old messages therefore keep little memory.
+// few times the size of its remaining keys. So if only a few old messages remain, they use little memory.
 //
-// Ids are mostly added and removed in order. Then put, get, next and deleteRange are O(1) per key:
-// the table caches the positions of two interleaved scans (acks at the front, deliveries further
-// on). Out of order they are O(log keys). Adding or removing a chunk in the middle shifts the rest
-// of the spine, 8 bytes per 256 keys.
+// Ids are mostly added and removed in order. In that case put, get, next and deleteRange are O(1) per
+// key, because the table caches the positions of two interleaved scans (acks at the front, deliveries
+// further on). For ids out of order, these methods are O(log keys). Adding or removing a chunk in the
+// middle shifts the rest of the spine, which has 8 bytes per 256 keys.
 //
 // The zero value of V marks deleted slots and can't be stored.
 type table[V comparable] struct {
@@ -71,7 +71,7 @@ func (t *table[V]) get(key uint64) (v V, ok bool) {
 	return c.vals[slot], c.vals[slot] != zero
 }
 
-// next returns the first key that is not below from.
+// next returns the first key that is not below "from".
 func (t *table[V]) next(from uint64) (key uint64, v V, ok bool) {
 	if t.live == 0 {
 		return 0, v, false
@@ -116,7 +116,7 @@ func (t *table[V]) floor(key uint64) (v V, ok bool) {
 // last returns the value of the last key.
 func (t *table[V]) last() (v V, ok bool) { return t.floor(math.MaxUint64) }
 
-// maxKey returns an upper bound on the keys, or 0 if the table is empty. It may be a deleted key.
+// maxKey returns an upper bound on the keys, or 0 if the table is empty. The bound may be a deleted key.
 func (t *table[V]) maxKey() uint64 {
 	if t.live == 0 {
 		return 0
@@ -124,7 +124,7 @@ func (t *table[V]) maxKey() uint64 {
 	return t.chunks[len(t.chunks)-1].end()
 }
 
-// highestGap returns the highest number ≤ upto that is not a key. O(chunks) if keys are
+// highestGap returns the highest number ≤ upto that is not a key. It costs O(chunks) if the keys are
 // consecutive.
 func (t *table[V]) highestGap(upto uint64) uint64 {
 	var zero V
@@ -144,8 +144,8 @@ func (t *table[V]) highestGap(upto uint64) uint64 {
 	return upto
 }
 
-// each calls fn with all keys from `from` on, until it returns false. fn must
-// not change the table.
+// each calls fn for every key that is not below "from", until fn returns false. fn must not change
+// the table.
 func (t *table[V]) each(from uint64, fn func(key uint64, v V) bool) {
 	var zero V
 	for i := max(t.locate(from), 0); i < len(t.chunks); i++ {
@@ -233,8 +233,8 @@ func (t *table[V]) insert(key uint64, v V) {
 		c.insert(slot, key, v)
 		t.live++
 	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.holds(t.chunks[i+1].base)):
-		// Keys are added in order, in the whole table or in one priority, so the next
-		// chunk is likely to fill up too.
+		// Keys are added in order, either in the whole table or within one message priority.
+		// So the next chunk is likely to fill up too.
 		t.insertChunk(i+1, chunkClasses-1, key, v)
 	default:
 		t.makeRoom(i)
@@ -344,8 +344,8 @@ func (t *table[V]) deleteIn(c *chunk[V], first, last uint64, fn func(uint64, V))
 	c.advanceFirst()
 }
 
-// shrink gives a chunk that has lost many keys a smaller class, or joins it to
-// a neighbour. The tail keeps some room, because it grows.
+// shrink gives a chunk that has lost many keys a smaller size class, or merges it with a neighbour.
+// The last chunk keeps some room, because new keys are appended to it.
 func (t *table[V]) shrink(i int) {
 	c := t.chunks[i]
 	want := c.live
@@ -368,7 +368,7 @@ func (t *table[V]) shrink(i int) {
 	t.replace(i, i+1, classOf(want))
 }
 
-// writable returns chunk i, copied first if a snapshot shares it.
+// writable returns chunk i. If a snapshot shares the chunk, writable first replaces it with a copy.
 func (t *table[V]) writable(i int) *chunk[V] {
 	c := t.chunks[i]
 	if c.epoch == t.epoch {
@@ -381,8 +381,8 @@ func (t *table[V]) writable(i int) *chunk[V] {
 	return mine
 }
 
-// recycle gives a chunk that leaves the spine to the pool, unless a snapshot
-// shares it.
+// recycle is called for a chunk that leaves the spine. It returns the chunk to the pool, unless a
+// snapshot shares the chunk.
 func (t *table[V]) recycle(c *chunk[V]) {
 	if c.epoch == t.epoch {
 		t.pool.put(c)

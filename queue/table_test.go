@@ -17,7 +17,7 @@ func (t *table[V]) check(fail func(string, ...any)) {
 	for i, c := range t.chunks {
 		live := 0
 		if len(c.keys) != len(c.vals) || c.live <= 0 || cap(c.keys) != minChunk<<classOf(cap(c.keys)) || cap(c.keys) > maxChunk || cap(c.vals) != cap(c.keys) {
-			fail("chunk %d breaks a size invariant: %d keys, %d values, %d live, room %d", i, len(c.keys), len(c.vals), c.live, cap(c.keys))
+			fail("chunk %d breaks a size invariant: %d keys, %d values, %d live keys, capacity %d", i, len(c.keys), len(c.vals), c.live, cap(c.keys))
 		}
 		if started && c.base <= previous {
 			fail("chunk %d: base %d is not above %d", i, c.base, previous)
@@ -142,7 +142,7 @@ func TestTableIsASortedMap(t *testing.T) {
 				a, b := key.Draw(t, "a"), key.Draw(t, "b")
 				tab.update(min(a, b), max(a, b), func(k uint64, v *uint32) bool {
 					if model[k] != *v {
-						t.Fatalf("update passed key %d with value %d, want %d", k, *v, model[k])
+						t.Fatalf("table.update passed key %d with value %d, want %d", k, *v, model[k])
 					}
 					*v += 2
 					model[k] += 2
@@ -187,14 +187,14 @@ func TestTableIsASortedMap(t *testing.T) {
 				last := uint64(0)
 				tab.each(0, func(k uint64, v uint32) bool {
 					if model[k] != v || n > 0 && k <= last {
-						t.Fatalf("each passed key %d with value %d after key %d, want ascending keys and value %d", k, v, last, model[k])
+						t.Fatalf("table.each passed key %d with value %d after key %d, want ascending keys and value %d", k, v, last, model[k])
 					}
 					last = k
 					n++
 					return true
 				})
 				if n != len(model) || n != tab.live || n > 0 && tab.maxKey() < last {
-					t.Fatalf("each visited %d keys and maxKey is %d, want %d keys, none above maxKey", n, tab.maxKey(), len(model))
+					t.Fatalf("table.each visited %d keys and maxKey is %d, want %d keys, none above maxKey", n, tab.maxKey(), len(model))
 				}
 			},
 		})

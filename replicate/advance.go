@@ -17,12 +17,12 @@ import (
 type Apply func(term, index uint64, payload []byte) error
 
 // Advance handles raft's pending work: it sends messages, hands entries and hard
-// states to the log, and applies committed entries. The owner calls it after every
-// other call, or after several of them.
+// states to the log, and applies committed entries. The Node's owner calls Advance after each call
+// of another method, or after several such calls.
 //
 // It returns more = true if it stopped after applying Config.MaxApply bytes, so that the owner can
-// handle ticks and messages first. Otherwise any remaining work waits for the log, another member
-// or a tick. An error from apply fails the Node.
+// handle ticks and messages first. If more is false, any remaining work waits for the log, another
+// member or a tick. An error from the callback "apply" fails the Node.
 //
 // REQUIRES: apply does not call the Node, except for SendCommits.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
@@ -33,8 +33,8 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	n.appliedBytes = 0
 	for {
 		for n.dirty || len(n.readies) > 0 {
-			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early
-			// in that case: Propose must know about that entry to predict an index.
+			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early in
+			// that case: Propose must know about that entry to predict the index of the next one.
 			if n.appliedBytes >= n.config.MaxApply && !n.storage.members.AutoLeave && n.raft.HasReady() {
 				n.send()
 				return true, nil
@@ -76,8 +76,8 @@ func (n *Node) ready() (raft.Ready, bool) {
 }
 
 // Completed handles a Completion from Config.Notify. It releases the messages that waited for this
-// write or an earlier one. Messages to this member are stepped at once; the next Advance sends the
-// others.
+// write or an earlier one. Messages to this member are passed to raft at once; the next Advance sends
+// the others.
 func (n *Node) Completed(c Completion) {
 	if n.err != nil {
 		return
@@ -107,7 +107,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 			n.lazyMirrors = n.lazyMirrors[:0]
 			n.released = n.released[:0]
 			n.storage.feeds, n.readStates = nil, nil
-			if role == Leader { // An earlier leader may have proposed a change.
+			if role == Leader { // An earlier leader may have proposed a membership change.
 				n.membersChangedAt = max(n.membersChangedAt, n.storage.terms.last)
 			}
 		}
@@ -143,8 +143,8 @@ type logWrite struct {
 	state   *HardState
 }
 
-// write hands a MsgStorageAppend to the log. If only the commit index changed there is
-// no write: the responses wait for the writes before it.
+// write hands a MsgStorageAppend to the log. If only the commit index changed, nothing is written.
+// The message's responses then wait only for the earlier writes.
 func (n *Node) write(m *raftpb.Message) error {
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
@@ -157,8 +157,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// raft may also acknowledge, to an earlier leader, entries that this write replaces. They never
-	// reached the disk, so that response is dropped.
+	// raft may also include a response that acknowledges, to an earlier leader, entries that this write
+	// replaces. Those entries never reached the disk, so that response is dropped.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
@@ -234,7 +234,7 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 // send gives the outbox to the Transport, except for duplicate responses and appends that
 // can be delayed.
 func (n *Node) send() {
-	// The answer to a snapshot that was installed while no leader was known has no recipient.
+	// If a snapshot was installed while no leader was known, raft's answer to it has no recipient.
 	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool { return m.GetTo() == raft.None || n.isDuplicateAck(m) })
 	n.delayAppends()
 	if n.releaseDue {

@@ -20,20 +20,20 @@ const (
 	busyShare = 16
 )
 
-// NewBudget returns a budget with a total limit and a per-ring limit (each), in bytes.
+// NewBudget returns a budget with the total "limit" and the per-ring limit "each", both in bytes.
 func NewBudget(limit, each int64) *Budget {
 	return &Budget{limit: limit, each: each, idleBytes: each / idleShare}
 }
 
-// share returns the byte limit for a ring that now holds own bytes. The ring may use the space that
-// the other rings leave free, and always at least an equal share. The other rings shrink on their
-// next append or when they go quiet. Until then the total stays below twice the limit.
+// share returns the byte limit for a ring that now holds "own" bytes. The ring may use the space that
+// the other rings leave free, and always at least an equal share of the budget. The other rings shrink
+// on their next append or when they go quiet. Until then the total stays below twice the limit.
 func (b *Budget) share(own int64) int64 {
 	return min(b.each, max(b.limit-(b.held.Load()-own), b.limit/max(b.rings.Load(), 2)))
 }
 
 // ForgetRecent evicts the applied entries that were already in the Ring at the previous call,
-// except for a small remainder. It evicts nothing if the group has been busy since, because each
-// lagging consumer would then read them from disk. If it returns true, the owner calls it again in
-// a few seconds. Otherwise the owner waits for the next Config.OnRecent.
+// except for a small remainder. It evicts nothing if the group has been busy since that call, because
+// each lagging consumer would then read the evicted entries from disk. If it returns true, the owner
+// calls it again in a few seconds. If it returns false, the owner waits for the next Config.OnRecent.
 func (n *Node) ForgetRecent() (more bool) { return n.ring.forget(n.applied.Index) }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestTheShareOfARing(t *testing.T) {
 	for name, c := range map[string]struct{ held, rings, own, want int64 }{
-		"alone":                               {0, 0, 0, 1000},
+		"no ring holds anything":              {0, 0, 0, 1000},
 		"the only ring is full":               {1000, 1, 1000, 1000},
 		"another ring holds a little":         {700, 1, 600, 900},
 		"another ring holds the whole budget": {1000, 1, 0, 500},
@@ -53,13 +53,13 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 		}
 	}
 	if n := budget.rings.Load(); n != 0 || grown != 1 {
-		t.Errorf("%d rings are above Budget.idleBytes and grown was called %d times, want 0 and 1", n, grown)
+		t.Errorf("%d rings are above Budget.idleBytes and the growth callback ran %d times, want 0 and 1", n, grown)
 	}
 	if n := len(*first.slots.Load()); n != leastSlots {
 		t.Errorf("the empty ring has %d slots, want leastSlots", n)
 	}
 	if fill(first, 1); grown != 2 {
-		t.Error("the ring did not call grown when it filled again")
+		t.Error("the ring did not call its growth callback when it filled again")
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 // ErrMessage is returned by Step for a message that no correct member would send.
 var ErrMessage = errors.New("replicate: invalid message")
 
-// maxNumber is more than any term or index can reach. raft adds to them without
-// checking for an overflow.
+// maxNumber is more than any term or index can reach. Larger numbers are rejected, because raft adds
+// to terms and indexes without checking for an overflow.
 const maxNumber = 1 << 62
 
 // check validates a message from another broker before raft sees it: raft trusts its
@@ -45,8 +45,8 @@ func (n *Node) check(m *raftpb.Message) error {
 	return nil
 }
 
-// checkEntries checks Raft's log properties in an append: indexes are consecutive,
-// terms never decrease and never exceed the sender's.
+// checkEntries checks Raft's log properties in an append: the indexes are consecutive, and the terms
+// never decrease and never exceed the sender's term.
 func checkEntries(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for _, e := range m.GetEntries() {

@@ -140,7 +140,7 @@ func TestALeaderCountsItsOwnDiskOnlyWhenItIsWritten(t *testing.T) {
 	if s.Role != Leader || s.InFlightWrites == 0 {
 		t.Fatalf("the status is %+v, want a leader with writes in flight", s)
 	}
-	// Members 3, 4 and 5 have all entries. Member 2's own disk ends at index 1.
+	// Members 3, 4 and 5 have all entries. On member 2's own disk, the log ends at index 1.
 	if got := []uint64{second.node.Match(3), second.node.Match(4), second.node.ConfirmedIndex(QuorumLeader)}; !slices.Equal(got, []uint64{3, 1, s.Commit}) {
 		t.Errorf("Match(3), Match(4) and ConfirmedIndex are %v, want 3, 1 and the commit index of %+v", got, s)
 	}
@@ -157,9 +157,9 @@ func appendOfLeader(from, to, term, prevTerm, prevIndex uint64, entries ...Entry
 	return m
 }
 
-// This is Raft's figure 8 (section 5.4.2) for a quorum of two out of five. Member 5 may hold entry
-// 2/2, which outranks every copy of 1/2. So a leader of term 3 must not confirm 1/2 until an entry
-// of term 3 is on two disks.
+// This is Raft's figure 8 (section 5.4.2) for a quorum of two out of five. Entries are written as
+// term/index. Member 5 may hold entry 2/2, which outranks every copy of entry 1/2. So a leader of
+// term 3 must not confirm entry 1/2 until an entry of term 3 is on two disks.
 func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	c := newCluster(t, 5, Config{MaxMessage: 1})
 	one, two, five := c[0], c[1], c[4]
@@ -194,7 +194,7 @@ func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	if got := one.node.ConfirmedIndex(2); got != 0 {
 		t.Errorf("with entry 3/3 on two disks and nothing of term 3 committed, the confirmed index is %d, want 0", got)
 	}
-	one.node.Tick() // An append to member 3 was lost.
+	one.node.Tick() // An append to member 3 was lost, and the tick makes the leader retry.
 	c.exchange(t, 1, 2, 3)
 	if _, err := one.node.Propose([]byte("c")); err != nil {
 		t.Fatal(err)
@@ -340,7 +340,7 @@ func TestAFailedInstallStopsTheMember(t *testing.T) {
 		t.Fatalf("install returned %t, %v, want the checkpoint adopted", adopted, err)
 	}
 	if _, err := c[2].node.Install(entry.Position{Term: 1, Index: 2}, leader.node.Members()); !errors.Is(err, ErrInstalling) {
-		t.Error(err)
+		t.Errorf("a second Install returned %v, want ErrInstalling", err)
 	}
 	// Appends that arrive meanwhile wait for the checkpoint.
 	if err := c[2].node.Step(appendOfLeader(1, 3, 1, 1, 2, Entry{Term: 1, Index: 3, Payload: []byte("b")})); err != nil {
@@ -352,7 +352,7 @@ func TestAFailedInstallStopsTheMember(t *testing.T) {
 	broken := errors.New("broken")
 	c[2].node.Installed(broken)
 	if err := c[2].advance(); !errors.Is(err, broken) || !errors.Is(err, ErrFailed) {
-		t.Error(err)
+		t.Errorf("advance returned %v, want ErrFailed with the error of the install", err)
 	}
 }
 
@@ -373,10 +373,10 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 		}
 	}
 	if _, err := n.Offer(entry.Position{}); !errors.Is(err, ErrFailed) {
-		t.Error(err)
+		t.Errorf("Offer returned %v, want ErrFailed", err)
 	}
 	if _, err := n.Install(entry.Position{}, Members{}); !errors.Is(err, ErrFailed) {
-		t.Error(err)
+		t.Errorf("Install returned %v, want ErrFailed", err)
 	}
 	if n.ConfirmedIndex(QuorumLeader)+n.Match(1) != 0 || len(n.NeedSnapshot(nil))+len(n.Mirrors(nil)) != 0 {
 		t.Error("the failed member still acts as a leader")
@@ -402,10 +402,10 @@ func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := leader.node.TransferLeader(2); !errors.Is(err, ErrNotLeader) {
-		t.Error(err)
+		t.Errorf("TransferLeader returned %v, want ErrNotLeader", err)
 	}
 	if _, err := leader.node.Propose([]byte("a")); !errors.Is(err, ErrNotLeader) {
-		t.Error(err)
+		t.Errorf("Propose returned %v, want ErrNotLeader", err)
 	}
 	flush(t, leader)
 	for _, m := range leader.sent {

@@ -9,17 +9,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// The encoding of a message between members. It is written by hand because protobuf
-// copies each payload twice when it is sent and once when it is received: 7 µs per KiB
-// over three members. Integers are uvarints unless noted; ids are 8 bytes,
+// The encoding of a message between members. It is written by hand because protobuf copies each
+// payload twice when it is sent and once when it is received. With three members, that costs 7 µs
+// per KiB. Integers are uvarints, unless a size in bytes follows the field's name. Ids are 8 bytes,
 // little-endian.
 //
 //	type 1 | flags 1 | recipients 1 | recipients … | from | term | log term |
 //	index | commit | reject hint, if flagged | context length, context, if flagged |
 //	entries | entries × ( kind 1 | term | length ) | payloads …
 //
-// The indexes of entries follow the message's index and are not sent. Payloads come
-// last, one after the other. So a sender can pass them on without copying
+// The indexes of the entries are not sent, because they continue from the message's index. Payloads
+// come last, one after the other. So a sender can pass them on without copying
 // (AppendMessageHead), and a receiver's entries share the memory of the message
 // (ParseMessage). The frame around the message names the group.
 
@@ -33,7 +33,7 @@ const (
 // maxRecipients is the most recipients that one encoded message can have.
 const maxRecipients = 255
 
-// AppendMessage appends the encoding of m for the members in to; m.To is ignored. It
+// AppendMessage appends the encoding of m for the members in "to"; m.To is ignored. It
 // does not allocate if dst has enough capacity.
 //
 // REQUIRES: m is a message that a Node gave to its Transport; at most 255 recipients.
@@ -111,10 +111,10 @@ func betweenMembers(t raftpb.MessageType) bool {
 	return false
 }
 
-// ParseMessage decodes a message for member id, and sets its To. It returns nil without
-// an error if id is not among the recipients. Payloads and context share b's memory,
-// which must not change afterwards. It makes two or three allocations, whose size is
-// bounded by len(b). Step validates the message's content.
+// ParseMessage decodes a message for the member with the given id, and sets the message's To. It
+// returns nil without an error if id is not among the recipients. Payloads and context share b's
+// memory, which must not change afterwards. ParseMessage makes two or three allocations, whose size is
+// bounded by len(b). It does not validate the message's content; Node.Step does.
 //
 // Errors: ErrMessage.
 func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
@@ -173,9 +173,9 @@ func (b *messageBox) message() *raftpb.Message {
 	return m
 }
 
-// parseEntries decodes the heads of count entries and then their payloads. The entries are
-// allocated together, so their memory is freed with the last of them: they also enter
-// and leave the Ring together.
+// parseEntries decodes the heads of "count" entries and then their payloads. The entries are
+// allocated together, so their memory is freed only with the last of them. That is acceptable,
+// because they also enter and leave the Ring together.
 func parseEntries(r *varint.Reader, after uint64, count int) []*raftpb.Entry {
 	boxes := make([]entryBox, count)
 	entries := make([]*raftpb.Entry, count)

@@ -85,8 +85,8 @@ func TestACutOffMessageIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzCodec checks round trips in both directions. Any sendable message that protobuf decodes must
-// survive this codec unchanged. So must any message that this codec decodes.
+// FuzzCodec checks round trips in both directions. Any sendable message that protobuf decodes must be
+// unchanged by a round trip through this codec. So must any message that this codec decodes.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2, Payload: []byte("x")}, Entry{Term: 1, Index: 3, Kind: 1}),
@@ -138,7 +138,7 @@ func FuzzParseMembers(f *testing.F) {
 		m, rest, err := ParseMembers(b)
 		if err != nil {
 			if !errors.Is(err, ErrMembers) {
-				t.Fatal(err)
+				t.Fatalf("ParseMembers returned %v, want ErrMembers", err)
 			}
 			return
 		}

@@ -12,11 +12,11 @@ import (
 // Commit piggybacking. raft sends an empty append whenever the commit index advances. When
 // publishes come one at a time, such appends are half of a leader's messages, yet a mirror whose
 // broker has no consumers does not need them at once. Config.PiggybackCommits delays such an append
-// until SendCommits, the next tick, or the next entries, which carry the commit index too.
+// until SendCommits, the next tick, or the next append with entries, which carries the commit index too.
 
 // delayAppends moves appends that may wait from the outbox to delayedAppends. It merges each
-// outgoing append with the delayed append for the same mirror. Probes are never delayed, because
-// raft sends that mirror nothing else until it responds.
+// outgoing append with the delayed append for the same mirror. A probe is never delayed, because
+// raft sends nothing else to the probed mirror until that mirror responds.
 func (n *Node) delayAppends() {
 	if !n.config.PiggybackCommits || n.role != Leader {
 		return
@@ -48,8 +48,9 @@ func (n *Node) isReplicating(id uint64) bool {
 	return yes
 }
 
-// SendCommits flushes the delayed appends of each member for which to returns true. These members
-// are not lazy for one second afterwards. Unlike other methods, it may be called from apply.
+// SendCommits sends the delayed appends of each member for which the function "to" returns true. For
+// one second afterwards, entries for these members are not delayed (see lazy_append.go). Unlike other
+// methods, SendCommits may be called from the Apply callback.
 func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return

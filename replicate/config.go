@@ -14,9 +14,9 @@ import (
 const (
 	heartbeatTick = 1
 	electionTick  = 20 // A fallback: package elect detects a lost leader sooner.
-	// leaseTicks is how long a response counts towards the leader lease: 150 to 200 ms. That is two
-	// heartbeats less than elect's LeaderTimeout of 300 ms, after which the mirror may vote for
-	// another member.
+	// leaseTicks is how long a mirror's response counts towards the leader lease: 150 to 200 ms. That is
+	// two heartbeats less than the LeaderTimeout of package elect (300 ms). After that timeout the mirror
+	// may vote for another member.
 	leaseTicks = 4
 
 	defaultRecent            = 16 << 20
@@ -42,10 +42,10 @@ type Config struct {
 	Voters []uint64
 	// Copies is the intended number of members; 0 means the number of voters. While a member is being
 	// replaced there may be fewer voters. Quorums are still based on Copies, so confirmed entries are
-	// as safe as before.
+	// stored as safely as with all members.
 	Copies int
-	// Members is the group's configuration as of Applied, which the owner keeps with
-	// the checkpoint. If it is empty, Voters is used.
+	// Members is the group's configuration at the position Applied. The owner keeps it with the
+	// checkpoint. If Members is empty, Voters is used.
 	Members Members
 	// Promised is the last position of a log that this member has since discarded. Until its log
 	// reaches that position again, the member does not lead and does not vote for a candidate whose
@@ -67,8 +67,8 @@ type Config struct {
 	// If PiggybackCommits is set, a leader sends a new commit index with the next entries, or at the
 	// next tick at the latest. SendCommits sends it at once.
 	PiggybackCommits bool
-	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for mirrors that
-	// commits do not wait for. The owner calls SendDelayed to send them. See lazy_append.go.
+	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
+	// are not needed for a commit. The owner calls SendDelayed to send them. See lazy_append.go.
 	LazyAppends bool
 	// Feeder serves mirrors that are far behind. Without one they are served like the
 	// others, from the Log and on the owner's loop.
@@ -85,8 +85,8 @@ type Config struct {
 	// Propose returns ErrBusy beyond it. A single proposal may be of any size. 64 MiB
 	// by default.
 	MaxUncommitted uint64
-	// MaxApply bounds the payload bytes that are read and applied at once, and in one
-	// Advance. A larger entry is applied alone. 1 MiB by default.
+	// MaxApply bounds the payload bytes that are read and applied at once, and also the bytes that one
+	// Advance applies. A larger entry is applied alone. 1 MiB by default.
 	MaxApply uint64
 	// MaxMessage bounds the payload bytes of one append to a mirror. A larger entry is
 	// sent alone. 1 MiB by default.
@@ -94,10 +94,10 @@ type Config struct {
 	// MaxInflight bounds the payload bytes in flight to one mirror. 16 MiB by
 	// default.
 	MaxInflight uint64
-	// RetainReachable, RetainUnreachable and RetainFollower bound how many bytes of the
-	// log RetainFrom retains: for a mirror that answers, so that it catches up under
-	// load (1 GiB by default); for one that does not (64 MiB); and on a follower (4
-	// MiB).
+	// RetainReachable, RetainUnreachable and RetainFollower bound how many bytes of the log RetainFrom
+	// retains. RetainReachable applies to a mirror that answers, so that it can catch up under load (1 GiB
+	// by default). RetainUnreachable applies to a mirror that does not answer (64 MiB). RetainFollower
+	// applies while this member is a follower (4 MiB).
 	RetainReachable, RetainUnreachable, RetainFollower uint64
 
 	// Logger defaults to slog.Default.
@@ -107,11 +107,11 @@ type Config struct {
 // Log is the part of the broker's log that a group needs. All groups share the log, so
 // each call names the group. Only the owner's loop calls it.
 type Log interface {
-	// Append hands entries and, if it is not nil, a hard state to the log's writer.
+	// Append hands entries to the log's writer, and also the hard state if that is not nil.
 	//   - An entry at index i discards all older entries of the group from i on.
 	//   - Entries and their payloads must not change afterwards.
-	//   - done is called once both are durable, in the order of Append, on another
-	//     goroutine and never from within Append.
+	//   - The callback "done" is called once the entries and the hard state are durable. It is called in
+	//     the order of the Append calls, on another goroutine and never from within Append.
 	//   - If the log writes entries and hard state separately, the hard state goes first.
 	//   - Append may block while too much data is waiting to be written.
 	Append(group entry.GroupID, entries []Entry, state *HardState, done func(error))
@@ -123,7 +123,7 @@ type Log interface {
 	Term(group entry.GroupID, index uint64) (uint64, error)
 	// Read returns the entries from index lo on, up to but not including hi: as many as
 	// fit into maxBytes of payload, and at least one. The payloads belong to the
-	// caller. An entry can be read once done was called for it.
+	// caller. An entry can be read once its Append has called "done".
 	Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]Entry, error)
 	// HardState returns the last hard state that was appended, or false if there is none.
 	HardState(group entry.GroupID) (HardState, bool)
@@ -137,7 +137,7 @@ type HardState = entry.HardState
 
 // Transport carries messages to the other members of the group.
 type Transport interface {
-	// Send takes messages for delivery, each to the member it names in To. It
+	// Send takes messages for delivery, each to the member in its field To. It
 	// must not block, must not keep the slice, and must not change a message.
 	// It may lose, duplicate and reorder them.
 	Send(messages []*raftpb.Message)

@@ -5,13 +5,13 @@ import "go.etcd.io/raft/v3/raftpb"
 // ack identifies a response to an append: the leader, the term and the acknowledged index.
 type ack struct{ to, term, index uint64 }
 
-// isDuplicateAck reports whether a response repeats the last one sent, and records it otherwise.
-// raft responds to every append, even if it carries only a commit index. When publishes come one at
-// a time, half of all responses are duplicates, and each costs both brokers a dozen goroutine
-// hand-offs.
+// isDuplicateAck reports whether a response repeats the last one sent. If not, it records the response
+// in lastAck. raft responds to every append, even to one that carries only a commit index. When
+// publishes come one at a time, half of all responses are duplicates, and each costs both brokers a
+// dozen goroutine hand-offs.
 //
 // Dropping a duplicate is safe. A leader that lost the first response, or is probing, sends entries
-// or a heartbeat before it needs another response. Both reset lastAck.
+// or a heartbeat before it needs another response. Either message resets lastAck.
 func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return false
@@ -24,8 +24,8 @@ func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	return false
 }
 
-// noteAckWanted resets lastAck for every message except an empty append, so that the response is
-// always sent.
+// noteAckWanted is called for each incoming message. Any message other than an empty append resets
+// lastAck, so that the next response to an append is sent even if it repeats the previous one.
 func (n *Node) noteAckWanted(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
 		n.lastAck = ack{}

@@ -1,10 +1,10 @@
 // Package replicate drives the raft core (go.etcd.io/raft/v3, RawNode with
-// AsyncStorageWrites) of one group. It hands the core's writes to the broker's log, its
+// AsyncStorageWrites) of one group. It hands the core's writes to the broker's log, the core's
 // messages to the mirrors, and committed entries to the group's state machine. raft alone
 // decides which entries are committed and which member leads.
 //
-// A Node has no goroutine, no clock and no I/O of its own. One goroutine owns it, the
-// group's loop (package raftgroup), and makes all calls except for Ring.Get. Package
+// A Node has no goroutine, no clock and no I/O of its own. It is owned by one goroutine, the
+// group's loop (package raftgroup), which makes all calls except for Ring.Get. Package
 // cluster carries messages and controls elections with package elect; package snapshot
 // transfers snapshots and implements Feeder.
 //
@@ -28,15 +28,15 @@
 // # Durability
 //
 //   - A response that raft attaches to a write is delivered once that write and all
-//     writes before it are durable. Such responses are answers to appends and votes, and
-//     the leader's count of its own copy. A response without a write of its own waits for
-//     the writes that were handed over before it.
+//     writes before it are durable. Such responses are the answers to appends and to vote
+//     requests, and the leader's acknowledgement of its own copy. A response without a write
+//     of its own waits for the writes that were handed over before it.
 //   - A new term or vote needs its own write. A new commit index does not: it is stored
 //     with the next write (the Raft thesis, section 3.8, lists it as volatile).
 //   - An entry is applied once it is committed and durable here.
-//   - A proposal is confirmed as ConfirmedIndex says: by this disk, by the disks that mirrors
-//     reported in this term, or by the commit.
-//   - A fence is stored as a term, see Fence.
+//   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, that takes
+//     this member's disk, the disks that mirrors reported in this term, or the commit.
+//   - A fence, which locks out the leaders of earlier terms, is stored as a term: see Fence.
 //
 // # Messages to mirrors
 //
@@ -53,7 +53,7 @@
 //
 //	by up to 4 MiB                         gets entries as fast as it can accept them
 //	by more, and the log has the entries   gets them from a Feeder, at the owner's pace (feed.go)
-//	by more than the log has               gets a snapshot through the owners (install.go)
+//	by more than the log has               gets a snapshot, which the Nodes' owners transfer (install.go)
 //
 // RetainFrom says how much of the log to retain, so that snapshots are rare.
 //

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Package elect controls elections with these methods, through the owner. They don't change raft's
-// rules. They only decide when an election begins and which leaders a member listens to.
+// Package elect controls elections with these methods, through the Node's owner. The methods don't change
+// raft's rules. They only decide when an election begins and which leaders a member listens to.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may repeat it until a leader is known.
@@ -27,8 +27,8 @@ func (n *Node) Campaign() (err error) {
 // RaiseTerm moves this member to a later term, without a leader and without a vote, as
 // a message of that term from another member would. A leader steps down.
 //
-// A member whose term is more than one below a fence must call RaiseTerm before it campaigns.
-// Otherwise it would win a term whose entries the fenced members refuse.
+// A member whose term is more than one below another member's fence (see Fence) must call RaiseTerm
+// before it campaigns. Without that, it would win a term whose entries the fenced members refuse.
 func (n *Node) RaiseTerm(term uint64) (err error) {
 	if n.err != nil {
 		return n.err
@@ -50,8 +50,9 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 // the entries that this member once acknowledged.
 func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.config.Promised) < 0 }
 
-// ReplaysPromised reports whether the applied position is still behind Config.Promised. Until it
-// catches up, Members is an old configuration, in which this member may even be the only voter.
+// ReplaysPromised reports whether the applied position is still behind Config.Promised. Until that
+// position catches up, Members returns an old configuration, in which this member may even be the only
+// voter.
 func (n *Node) ReplaysPromised() bool { return n.applied.Compare(n.config.Promised) < 0 }
 
 // breaksPromise reports whether a message must be dropped while LacksPromised is true. That applies
@@ -116,7 +117,7 @@ func (n *Node) ReportUnreachable(id uint64) {
 // Fence makes this member permanently refuse appends and heartbeats from leaders of terms
 // below the given term. It never lowers an earlier fence.
 //
-// Once Fenced returns the term, Status.Last is a promise: no earlier leader can append
+// Once Fenced returns the given term, Status.Last is a promise: no earlier leader can append
 // to this log any more, not even after a restart. To ensure this, the log stores the fence as
 // this member's own term, without a vote; a member that restarts with that term ignores all
 // lower terms. Fence costs an fsync.
@@ -168,9 +169,10 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 }
 
 // DisableElectionTimeout sets whether ticks are barred from starting elections. They must be barred
-// in a group with an ack quorum 1 < n < majority: there the winner has to know the positions of
-// N−n+1 members, which raft does not ask for. The owner then starts elections itself: it calls
-// ForgetLeader on every member that should vote, and then Campaign.
+// in a group of N members whose ack quorum n is more than 1 and less than a majority. In such a group
+// the winner has to know the log positions of N−n+1 members, and raft does not ask for them. The owner
+// then starts elections itself: it calls ForgetLeader on every member that should vote, and then
+// Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms.
@@ -193,8 +195,8 @@ func (n *Node) Tick() {
 // Paused handles a pause of this process that was longer than an election timeout. Another leader
 // may have been elected meanwhile, so a leader steps down unless it is the only voter.
 //
-// The owner calls it before it handles any message that waited meanwhile: old answers
-// would otherwise count as fresh ones.
+// The owner calls Paused before it handles any message that arrived during the pause. In the opposite
+// order, old answers would count as fresh ones.
 func (n *Node) Paused() {
 	if n.err != nil || n.role != Leader {
 		return

@@ -14,8 +14,8 @@ type Envelope struct {
 }
 
 // Coalesce puts messages into envelopes. Identical appends or heartbeats to several mirrors share an
-// envelope, which is encoded and published once. Each member's messages stay in order. Pass dst[:0]
-// of the previous call to save allocations.
+// envelope, which is encoded and published once. Each member's messages stay in order. To save
+// allocations, pass the previous call's result, cut to length 0, as dst.
 //
 // Two appends with the same term, index and entry count hold the same entries (log matching: Raft,
 // figure 3). If their commit indexes differ, all mirrors get the higher one. That is safe because a

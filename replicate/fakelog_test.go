@@ -9,7 +9,7 @@ import (
 )
 
 // fakeLog is an in-memory log whose disk the test controls. Appends become durable only on sync,
-// and a crash loses the rest.
+// and a crash loses the appends that are not durable yet.
 type fakeLog struct {
 	floor   entry.Position
 	entries []Entry // entries[i] has index floor.Index+1+i; durable
@@ -88,7 +88,7 @@ func (l *fakeLog) floorCheck(a fakeAppend) {
 	}
 }
 
-// sync makes the n oldest waiting appends durable and reports them; all if n < 0.
+// sync makes the n oldest waiting appends durable, or all of them if n < 0, and calls their callbacks.
 func (l *fakeLog) sync(n int) {
 	for ; n != 0 && len(l.waiting) > 0; n-- {
 		if l.failure != nil {
@@ -101,8 +101,7 @@ func (l *fakeLog) sync(n int) {
 	}
 }
 
-// crash keeps the oldest pending appends, as many as kept says, and loses the others. It calls no
-// callbacks.
+// crash makes the oldest "kept" pending appends durable, and loses the others. It calls no callbacks.
 func (l *fakeLog) crash(kept int) {
 	for ; kept > 0 && len(l.waiting) > 0; kept-- {
 		l.persist()

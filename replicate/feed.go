@@ -19,14 +19,15 @@ import (
 // (Feeder). Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot,
 // finds none available, and retries later with its state unchanged.
 //
-// Commits that need such a mirror do not wait long: only entries that are already
-// committed are paced, and while nothing commits there is no traffic to yield to.
+// This is called pacing. Commits that need such a mirror do not wait long, for two reasons. Only
+// entries that are already committed are paced. And while nothing commits, there is no publisher
+// traffic for which pacing would have to hold entries back.
 
 const (
 	// feedNear is the size of the log's tail that is never paced, because commits may wait for it.
 	feedNear = 4 << 20
-	// feedPiece bounds one paced message, because an append that all mirrors wait for may be
-	// queued behind it. A single larger entry is still sent whole.
+	// feedPiece bounds one paced message, because an urgent append for all mirrors may be queued behind
+	// that message. A single larger entry is still sent whole.
 	feedPiece = 256 << 10
 	// feedAhead is how many bytes are read ahead for one mirror; feedRead is the size of one read.
 	// Both exceed the bytes that may be sent between two requests from raft.
@@ -53,13 +54,13 @@ var errNotYet = raft.ErrCompacted
 
 // feed holds entries that were read ahead for one mirror.
 type feed struct {
-	// next is the index after the last of entries, which are consecutive.
+	// next is the index that follows the last element of "entries". The elements are consecutive.
 	next    uint64
 	entries []*raftpb.Entry
 	bytes   uint64
-	reading bool   // Fetch was called for next
+	reading bool   // a Fetch from the index "next" on is pending
 	upto    uint64 // entries before this index may be read
-	asked   uint64 // the tick in which raft last asked for it
+	asked   uint64 // the tick in which raft last asked for this feed's entries
 }
 
 // first returns the index of the first entry.
@@ -77,9 +78,9 @@ func (f *feed) drop(n int) {
 // feeds holds the feeds of all mirrors, the most recently used last.
 type feeds []*feed
 
-// at returns the feed that begins at index, creating it if needed. At maxFeeds it evicts the least
-// recently used feed. After a lost response, raft asks for entries that the mirror's feed has
-// already dropped; that creates a new feed too.
+// at returns the feed that begins at index, creating it if needed. If there are maxFeeds feeds already,
+// it evicts the least recently used one. After a lost response, raft asks for entries that the mirror's
+// feed has already dropped; that creates a new feed too.
 func (fs *feeds) at(index uint64, tick uint64) *feed {
 	list := *fs
 	f := &feed{next: index}
@@ -159,8 +160,8 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 }
 
 // pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
-// paced. Entries are paced if they are applied here and not recent. raft reads applied entries only
-// for lagging mirrors, so nothing else is slowed down.
+// paced. Entries are paced if this member has applied them and they are not recent. raft reads applied
+// entries only for lagging mirrors, so nothing else is slowed down.
 func (n *Node) pacedUpTo(lo uint64) (upto uint64) {
 	if n.config.Feeder == nil || lo > n.applied.Index || n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear) {
 		return 0

@@ -5,11 +5,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// An idle group needs no ticks. The owner stops ticking once Idle is true. When it resumes, it
-// first calls InvalidateLease, because the other members may have elected a new leader.
+// An idle group needs no ticks. The owner stops ticking once Idle is true. Before it ticks again, it
+// calls InvalidateLease, because the other members may have elected a new leader.
 
-// Idle reports whether this member has nothing to write, send or apply. A leader also requires that
-// all other members respond and have all entries and the commit index.
+// Idle reports whether this member has nothing to write, send or apply. A leader is idle only if, in
+// addition, all other members respond and have all entries and the commit index.
 func (n *Node) Idle() bool {
 	last := n.storage.terms.end()
 	if n.err != nil || n.dirty || len(n.readies)+len(n.outbox)+len(n.delayedAppends)+len(n.snapshots)+n.writes.len() > 0 || n.installing != 0 ||

@@ -13,9 +13,10 @@ import (
 // This file handles snapshots. A snapshot is a checkpoint of the leader, sent to a mirror that
 // needs entries which the log no longer has.
 //
-// raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used. A snapshot may be
-// gigabytes, which the owners transfer, and a leader in StateSnapshot waits for a report that may
-// get lost. Instead the leader's Storage never has a snapshot, so raft keeps probing the mirror.
+// raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used, for two reasons. A snapshot
+// may have gigabytes, so the Nodes' owners transfer it. And with a mirror in StateSnapshot, the leader
+// waits for a report that may get lost. Instead the leader's Storage never has a snapshot, so raft
+// keeps probing the mirror.
 // When the transfer is complete, the mirror's owner gives the snapshot's metadata to its local
 // raft. raft's response lets the current leader resume replication after the snapshot.
 //
@@ -62,7 +63,7 @@ func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
 func (n *Node) SnapshotEnded(to uint64) { delete(n.snapshots, to) }
 
 // Offer reports whether this member needs a snapshot at a committed position. If not, the leader's
-// view was stale, and raft sends it this member's position.
+// view was stale, and raft sends this member's position to the leader.
 func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	if n.err != nil {
 		return false, n.err
@@ -80,8 +81,8 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	return false, nil
 }
 
-// Install makes raft adopt a snapshot at a position that the group has committed. The
-// owner has its state, members and live bodies.
+// Install makes raft adopt a snapshot at a position that the group has committed. The owner has
+// already received the snapshot's state, members and live message bodies.
 //
 // If it returns true:
 //  1. The state machine now has the snapshot's state: the next entry to be applied is
@@ -94,7 +95,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 // position, and raft tells the leader so.
 //
 // Errors: ErrInstalling while another snapshot is being installed or an Advance is due;
-// ErrMembers if this member is not among members; ErrFailed.
+// ErrMembers if this member is not in the argument "members"; ErrFailed.
 func (n *Node) Install(at entry.Position, members Members) (adopted bool, err error) {
 	switch {
 	case n.err != nil:
@@ -123,8 +124,8 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	return true, nil
 }
 
-// snapshot steps a MsgSnap with a snapshot's metadata, as if the current leader had sent it. If no
-// leader is known the sender is raft.None, and the response has no recipient.
+// snapshot passes raft a MsgSnap with a snapshot's metadata, as if the current leader had sent it. If
+// no leader is known, the sender is raft.None, and the response has no recipient.
 func (n *Node) snapshot(at entry.Position, members Members) {
 	status := n.raft.BasicStatus()
 	term, from := status.HardState.GetTerm(), status.Lead

@@ -11,30 +11,30 @@ import (
 // Lazy appends. A commit needs a majority of the copies, so with three copies it need not wait
 // for one mirror. That mirror is called lazy. With Config.LazyAppends the leader collects
 // small appends to lazy mirrors and sends several as one. When publishes come one at a
-// time this saves a third of all fsyncs and wake-ups. Meanwhile the entries are on the
-// disks of a majority, as any confirmed entry is.
+// time, this saves a third of all fsyncs and wake-ups. While the entries are delayed, they are
+// still on the disks of a majority, like any other confirmed entry.
 //
 // A delayed append is sent when the first of these happens:
 //  1. The owner calls SendDelayed, at most 5 ms after AppendsDelayed became true.
 //  2. The owner calls SendCommits for that mirror.
-//  3. The next tick.
+//  3. The next tick occurs.
 //  4. The delayed entries exceed lazyBytes.
 //  5. The owner announces a quorum above the majority, with ExpectQuorum.
 
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
 	lazyBytes = 32 << 10
-	// suspendTicks is how long lazy appends are off after ExpectQuorum. SendCommits turns them off
-	// for the same time for one mirror, because that mirror's broker has consumers.
+	// suspendTicks is how long lazy appends are off after ExpectQuorum. SendCommits turns them off for
+	// the same number of ticks, but only for one mirror, because that mirror's broker has consumers.
 	suspendTicks = 20
-	// suspendSlowTicks is how long lazy appends are off after the other mirrors failed to commit the
-	// delayed entries in time.
+	// suspendSlowTicks is how long lazy appends are off after the mirrors that are not lazy failed to
+	// commit the delayed entries in time.
 	suspendSlowTicks = 2
 )
 
-// chooseLazyMirrors selects the mirrors that commits do not wait for:
+// chooseLazyMirrors selects the mirrors that are not needed for a commit. Their number is:
 //
-//	lazy mirrors = up-to-date voters, this one included − majority of the copies
+//	lazy mirrors = up-to-date voters (including this member) − majority of the copies
 //
 // A voter is up to date if it responds, is not being probed, and has all entries that were
 // committed at the last tick. The up-to-date mirrors with the highest ids become lazy. Every tick
@@ -75,8 +75,8 @@ func (n *Node) isLazy(m *raftpb.Message) bool {
 	return size < lazyBytes
 }
 
-// mergeAppends merges a delayed append with the next append to the same mirror. If they are not
-// contiguous it returns only next: raft has restarted from the mirror's last acknowledged entry.
+// mergeAppends merges a delayed append with the next append to the same mirror. If the two are not
+// contiguous, raft has restarted from the mirror's last acknowledged entry, and only "next" is returned.
 func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
 	if delayed == nil || len(delayed.GetEntries()) == 0 || next.GetIndex() != delayed.GetIndex()+uint64(len(delayed.GetEntries())) {
 		return next

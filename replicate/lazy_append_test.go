@@ -84,7 +84,7 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 		pass()
 		if st := leader.node.Status(); st.Commit < st.Last.Index {
 			waited++
-			leader.node.SendDelayed() // as the owner does after its linger
+			leader.node.SendDelayed() // as the owner does after a short wait
 			pass()
 		}
 		leader.node.Tick()

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 )
 
-// raftLogger passes raft's lines to slog. raft logs every election step as info. These lines are
-// lowered to debug, since operators can see the roles in Status.
+// raftLogger passes raft's log lines to slog. raft logs every election step at level info. raftLogger
+// lowers these lines to level debug, since operators can see the roles in Status.
 type raftLogger struct{ to *slog.Logger }
 
 // contradiction is the panic value when raft finds that a message contradicts its log. Node.recoverRaft

@@ -102,8 +102,8 @@ func membersOf(state *raftpb.ConfState) Members {
 // Members returns the group's configuration as of the last applied entry.
 func (n *Node) Members() Members { return n.storage.members.clone() }
 
-// MemberChanges counts the changes of Members. Comparing it is cheaper than comparing
-// Members.
+// MemberChanges returns how often Members has changed. Comparing this count is cheaper than comparing
+// two Members values.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
 // MembersChangedAt returns the log's last index at the latest membership change, as far as this
@@ -112,11 +112,12 @@ func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
 // MembersDurable reports, on a leader, whether a majority has persisted the commit of the last
 // membership change. The commit index is persisted only with a later entry. Until then a removed
-// member may still be needed: if all members crashed, they would ask for its vote again.
+// member may still be needed: if all members crashed, they would restart with the old configuration
+// and ask for its vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
-// ProposeConfChange proposes a change of the group's members. If another change is not
-// applied yet, raft appends an empty entry in its place.
+// ProposeConfChange proposes a change of the group's members. If an earlier change is not applied
+// yet, raft appends an empty entry instead of the new change.
 //
 // Errors: ErrNotLeader, ErrBusy, ErrFailed.
 func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
@@ -132,12 +133,12 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 		return n.refusal(err)
 	}
 	n.proposed++
-	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Others may apply it before this member does.
+	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Other members may apply the change before this member does.
 	return nil
 }
 
-// changeMembers applies a committed configuration change. raft panics on an impossible
-// one, such as the removal of the last voter; that becomes an error.
+// changeMembers applies a committed configuration change. raft panics on an impossible change, such as
+// the removal of the last voter. changeMembers turns that panic into an error.
 func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {

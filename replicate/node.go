@@ -15,7 +15,7 @@ var (
 	// ErrNotLeader is returned for a proposal to a member that does not lead, or is
 	// transferring leadership.
 	ErrNotLeader = errors.New("replicate: not the leader of the group")
-	// ErrBusy is returned for a proposal beyond Config.MaxUncommitted. The owner tries
+	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted. The owner tries
 	// again after the next Advance that applies something.
 	ErrBusy = errors.New("replicate: too much is proposed and not applied")
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
@@ -38,7 +38,7 @@ type Node struct {
 
 	// started is set by the first Advance, in which a sole voter campaigns.
 	started bool
-	// dirty is whether raft may have something Ready.
+	// dirty is true if raft may have a Ready to handle.
 	dirty bool
 	// err is why the Node failed. It wraps ErrFailed, and is never cleared.
 	err error
@@ -78,7 +78,7 @@ type Node struct {
 
 	// installing is the number of the write that replaces the log with a checkpoint, or 0.
 	// queuedWrites holds later writes, which go to the log once that write is durable.
-	// readies were taken from raft and are not handled yet.
+	// readies holds the Ready values that were taken from raft and are not handled yet.
 	installing   uint64
 	queuedWrites []logWrite
 	readies      []raft.Ready
@@ -97,13 +97,13 @@ type Node struct {
 	// entry that the log had when the last change was applied.
 	memberChanges    int
 	membersChangedAt uint64
-	// readStates are confirmed read indexes that wait until their index is applied.
-	// readConfirmed is the highest completed read number, and readAsked the last one requested.
+	// readStates are confirmed read indexes that wait until their index is applied. ReadIndex requests
+	// are numbered: readConfirmed is the highest completed number, and readAsked is the last one requested.
 	readStates               []raft.ReadState
 	readConfirmed, readAsked uint64
 	// transferred is whether TransferLeader was called in this leadership.
 	transferred bool
-	// These are reused to avoid allocations: Idle uses mirrors, and Match uses matches and collect.
+	// These fields are reused to avoid allocations: Idle uses "mirrors"; Match uses "matches" and "collect".
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
@@ -174,9 +174,9 @@ func initialState(stored HardState, applied entry.Position, known *terms) (HardS
 }
 
 // Propose appends payload to the group's log as one entry, and returns its index. It
-// copies the payload once. apply gets the entry when it is committed; ConfirmedIndex says
-// when it is safe. If this member loses its leadership before then, another entry may get
-// that index.
+// copies the payload once. The Apply callback gets the entry when it is committed. ConfirmedIndex says
+// when the entry has reached an ack quorum. If this member loses its leadership before then, another
+// entry may get that index.
 //
 // Errors: ErrNotLeader, ErrBusy, ErrFailed.
 func (n *Node) Propose(payload []byte) (index uint64, err error) {
@@ -241,10 +241,10 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	return err
 }
 
-// Checkpointed records that the log's floor was raised to at. Entries below are no longer
-// sent to mirrors.
+// Checkpointed records that the log's floor was raised to the position "at". Entries below it are no
+// longer sent to mirrors.
 //
-// REQUIRES: at was applied.
+// REQUIRES: the entry at that position was applied.
 func (n *Node) Checkpointed(at entry.Position) {
 	if at.Index > n.storage.terms.floor().Index {
 		n.storage.terms.raise(at)
@@ -303,7 +303,7 @@ type Status struct {
 	Applied, Last entry.Position
 	// Floor is the index up to which entries are no longer kept.
 	Floor uint64
-	// InFlightWrites, InFlightEntries and InFlightBytes were handed to the log and are
+	// InFlightWrites, InFlightEntries and InFlightBytes count the data that was handed to the log and is
 	// not durable yet.
 	InFlightWrites, InFlightEntries int
 	InFlightBytes                   uint64
@@ -338,7 +338,7 @@ func (n *Node) fail(reason error) error {
 }
 
 // recoverRaft turns a panic in raft into a failure of this Node. raft panics on a log error or a
-// contradiction. Its state is undefined afterwards, so a failed Node never calls raft again. Other
+// contradiction. raft's state is undefined afterwards, so a failed Node never calls raft again. Other
 // panics propagate.
 func (n *Node) recoverRaft(err *error) {
 	switch reason := recover().(type) {

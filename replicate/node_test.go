@@ -55,7 +55,7 @@ func TestAPayloadIsCopiedOnceAndThenShared(t *testing.T) {
 	applied := m.applied[len(m.applied)-1]
 	held, ok := m.node.Ring().Get(applied.Index)
 	if !ok || string(held) != "payload" || &held[0] != &written[0] || &held[0] != &applied.Payload[0] {
-		t.Errorf("log %q, ring %q, apply %q, want all three to share one copy", written, held, applied.Payload)
+		t.Errorf("the payload is %q in the log, %q in the ring and %q as applied; want all three to share one copy", written, held, applied.Payload)
 	}
 }
 
@@ -126,10 +126,10 @@ func TestOnlyTheLeaderTakesProposals(t *testing.T) {
 	m := newMember(Config{ID: 1, Voters: []uint64{1, 2}})
 	flush(t, m)
 	if _, err := m.node.Propose([]byte("x")); !errors.Is(err, ErrNotLeader) {
-		t.Error(err)
+		t.Errorf("Propose returned %v, want ErrNotLeader", err)
 	}
 	if err := m.node.ProposeConfChange(addVoter(3)); !errors.Is(err, ErrNotLeader) {
-		t.Error(err)
+		t.Errorf("ProposeConfChange returned %v, want ErrNotLeader", err)
 	}
 }
 
@@ -142,10 +142,10 @@ func TestAnApplyErrorFailsTheGroup(t *testing.T) {
 	broken := errors.New("broken")
 	_, err := m.node.Advance(func(uint64, uint64, []byte) error { return broken })
 	if !errors.Is(err, ErrFailed) || !errors.Is(err, broken) {
-		t.Error(err)
+		t.Errorf("Advance returned %v, want ErrFailed with the error of the Apply callback", err)
 	}
 	if _, err := m.node.Propose(nil); !errors.Is(err, broken) {
-		t.Error(err)
+		t.Errorf("Propose returned %v, want the error of the Apply callback", err)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestAnUnreadableEntryFailsTheGroup(t *testing.T) {
 	}
 	m.log.failure = errors.New("crc")
 	if err := m.advance(); !errors.Is(err, ErrFailed) || !errors.Is(err, m.log.failure) {
-		t.Error(err)
+		t.Errorf("advance returned %v, want ErrFailed with the log's error", err)
 	}
 	if m.node.Tick(); !errors.Is(m.node.Err(), m.log.failure) {
 		t.Errorf("Err() = %v, want the log's error", m.node.Err())
@@ -174,7 +174,7 @@ func TestALogThatReturnsAnotherEntryFailsTheGroup(t *testing.T) {
 	}
 	m.log.entries[0].Term = 9
 	if err := m.advance(); !errors.Is(err, ErrFailed) {
-		t.Error(err)
+		t.Errorf("advance returned %v, want ErrFailed", err)
 	}
 }
 
@@ -205,8 +205,8 @@ func appendOf(term, prevTerm, prevIndex, commit uint64, entries ...Entry) *raftp
 
 func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 	m := follower(t)
-	// Leader 2 sends two more entries in term 1. In term 2 it replaces them with one entry, but still
-	// refers to both.
+	// Leader 2 sends two more entries in term 1. In term 2 it replaces them with one entry, but its
+	// heartbeat's commit index still covers both.
 	for _, message := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 1, Index: 3}),
 		appendOf(2, 1, 1, 1, Entry{Term: 2, Index: 2}),
@@ -222,7 +222,7 @@ func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(3)),
 	}
 	if err := m.node.Step(heartbeat); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "tocommit(3)") {
-		t.Error(err)
+		t.Errorf("Step returned %v, want ErrFailed with raft's text about tocommit(3)", err)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestStepRefusesInvalidMessages(t *testing.T) {
 		}
 	}
 	if err := m.node.Step(nil); !errors.Is(err, ErrMessage) {
-		t.Error(err)
+		t.Errorf("Step(nil) returned %v, want ErrMessage", err)
 	}
 	stranger := &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(uint64(9)), To: new(uint64(1)), Term: new(uint64(1))}
 	if err := m.node.Step(stranger); err != nil {
@@ -274,7 +274,7 @@ func TestALostLogFailsTheGroup(t *testing.T) {
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1)), Commit: new(uint64(7)),
 	}
 	if err := m.node.Step(heartbeat); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "lost") {
-		t.Error(err)
+		t.Errorf("Step returned %v, want ErrFailed with a text about lost entries", err)
 	}
 	if m.sent = nil; m.flush() == nil || len(m.sent) > 0 {
 		t.Errorf("want the member to fail and send nothing; it sent %v", m.sent)
@@ -350,7 +350,7 @@ func TestALogThatLostItsUnsyncedTailStarts(t *testing.T) {
 	flush(t, m)
 	propose(t, m, "c")
 	flush(t, m)
-	m.log.entries = m.log.entries[:1] // as with fsync: never; the hard state survived
+	m.log.entries = m.log.entries[:1] // Entries are lost, as can happen with fsync set to "never". The hard state survives.
 	m.applied = nil
 	if err := m.start(); err != nil {
 		t.Fatal(err)
@@ -446,7 +446,7 @@ func TestAMalformedConfigurationChangeFailsTheGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := m.flush(); !errors.Is(err, ErrFailed) {
-		t.Error(err)
+		t.Errorf("removing the last voter: flush returned %v, want ErrFailed", err)
 	}
 }
 

@@ -13,20 +13,20 @@ import (
 type Quorum int
 
 const (
-	// QuorumMajority: committed, and on the disks of a majority of Config.Copies.
-	// Survives the loss of any minority.
+	// QuorumMajority confirms an entry once it is committed, and on the disks of a majority of
+	// Config.Copies. The entry survives the loss of any minority.
 	QuorumMajority Quorum = 0
-	// QuorumLeader: on the leader's disk, while a majority answers the leader. Survives
-	// restarts; losing the leader's disk may lose the entry.
+	// QuorumLeader confirms an entry once it is on the leader's disk, while a majority answers the
+	// leader. The entry survives restarts, but may be lost with the leader's disk.
 	QuorumLeader Quorum = 1
-	// QuorumAll: committed, and on the disk of each of Config.Copies voters. Waits for
-	// a lost mirror until it is back or replaced.
+	// QuorumAll confirms an entry once it is committed, and on the disk of each of Config.Copies voters.
+	// It waits for a lost mirror until that mirror is back or replaced.
 	QuorumAll Quorum = -1
 )
 
 // ConfirmedIndex returns the index up to which entries are confirmed under a quorum, as far as this
-// leader knows. Other members return 0, unless the commit index alone decides. The owner calls it
-// after each Advance. O(members).
+// leader knows. On other members it returns 0, unless the commit index alone decides. The owner calls
+// it after each Advance. It costs O(members). For each quorum n, a confirmed entry is:
 //
 //	QuorumLeader               on this disk, and HeardFromMajority
 //	1 < n < majority           on the disks of n voters, with an entry of this term
@@ -40,10 +40,10 @@ const (
 //
 // # Quorums below the majority
 //
-// Such a quorum survives n−1 losses only if the next leader has compared the positions of N−n+1 of
-// the N members, all fenced against older leaders (see Fence and DisableElectionTimeout). Like a
-// commit, it needs an entry of the current term. Otherwise a member with an entry from an
-// intermediate term would outrank the n copies.
+// With such a quorum n, an entry survives n−1 losses only if the next leader has compared the log
+// positions of N−n+1 of the N members, all fenced against older leaders (see Fence and
+// DisableElectionTimeout). Like a commit, a confirmation needs an entry of the current term. Without
+// that entry, a member with an entry from an intermediate term would outrank the n copies.
 //
 // In these cases such a quorum waits for the commit, as a majority does:
 //   - After TransferLeader, for the rest of this leadership. The new leader campaigns
@@ -101,7 +101,7 @@ func (n *Node) membersUncertain() bool {
 }
 
 // Match returns the highest index that is on the disks of at least count voters, as far as this
-// leader knows. It returns 0 on other members, or if there are fewer voters.
+// leader knows. It returns 0 on other members, or if there are fewer than "count" voters.
 func (n *Node) Match(count int) uint64 {
 	if n.err != nil || n.role != Leader || count < 1 {
 		return 0
@@ -138,11 +138,11 @@ func (n *Node) durable() uint64 {
 // contact is when a member last answered, in ticks, and in which term.
 type contact struct {
 	tick, term uint64
-	down       bool // PeerDown was called since
+	down       bool // PeerDown was called after that answer
 }
 
 // noteContact records a response from a member. The response proves that the member knew no leader
-// of a later term when it was sent.
+// of a later term when it sent the response.
 func (n *Node) noteContact(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp:
@@ -152,8 +152,8 @@ func (n *Node) noteContact(m *raftpb.Message) {
 	}
 }
 
-// PeerDown records that the connection to a member broke. From now on the member may
-// follow another leader, until it answers again.
+// PeerDown records that the connection to a member broke. Until the member answers again, this leader
+// must assume that the member may follow another leader.
 func (n *Node) PeerDown(id uint64) {
 	if c, known := n.contacts[id]; known {
 		c.down = true
@@ -174,20 +174,20 @@ func (n *Node) isInLease(id uint64) bool {
 	return n.isReachable(id) && (id == n.config.ID || !n.contacts[id].down && n.ticks-n.contacts[id].tick < leaseTicks)
 }
 
-// HeardFromMajority reports whether a majority of the voters, this one included, has responded in
+// HeardFromMajority reports whether a majority of the voters, including this member, has responded in
 // this term within an election timeout. raft's own activity flags are unsuitable: a leader clears
 // them once per timeout, so they are briefly unset even while responses keep coming.
 func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable) }
 
 // HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a
-// majority of the voters, this one included, answered so recently that none of them can
+// majority of the voters, including this member, answered so recently that none of them can
 // have elected another leader. Mirrors look for a new leader after package elect's
 // LeaderTimeout, or when their connection to this broker breaks. A leader without the
 // lease may have been deposed without knowing it.
 func (n *Node) HoldsLease() bool { return n.majority((*Node).isInLease) }
 
-// majority reports whether holds is true for a majority of the voters. During a membership change
-// it needs a majority of both the old and the new voters.
+// majority reports whether the predicate "holds" is true for a majority of the voters. During a
+// membership change it needs a majority of both the old and the new voters.
 func (n *Node) majority(holds func(n *Node, id uint64) bool) bool {
 	for _, voters := range [2][]uint64{n.storage.members.Voters, n.storage.members.VotersOutgoing} {
 		count := 0

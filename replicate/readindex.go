@@ -6,15 +6,15 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// ReadIndex asks the voters to confirm that this member leads (Ongaro, Consensus:
-// Bridging Theory and Practice, 6.4). ReadConfirmed returns the number once a majority
-// has answered. Numbers ascend. It costs one heartbeat and one response per member, but no
-// entry and no write; later heartbeats repeat a request that was lost. It does nothing
-// on a member that does not lead.
+// ReadIndex asks the voters to confirm that this member leads (Ongaro, Consensus: Bridging Theory
+// and Practice, 6.4). The caller identifies its requests by ascending numbers. ReadConfirmed returns
+// a request's number once a majority has answered. A request costs one heartbeat and one response per
+// member, but no entry and no write; later heartbeats repeat a request that was lost. ReadIndex does
+// nothing on a member that does not lead.
 //
 // REQUIRES: this member has applied an entry of its term.
 func (n *Node) ReadIndex(number uint64) {
-	if n.err != nil || n.raft.BasicStatus().RaftState != raft.StateLeader { // A follower's raft would forward it.
+	if n.err != nil || n.raft.BasicStatus().RaftState != raft.StateLeader { // A follower's raft would forward the request.
 		return
 	}
 	defer n.recoverRaft(&n.err)
@@ -22,17 +22,17 @@ func (n *Node) ReadIndex(number uint64) {
 	n.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, number))
 }
 
-// repeatReadIndex repeats a pending request after a membership change. If the leader has become the
-// only voter, raft never confirms its earlier requests.
+// repeatReadIndex repeats a pending request after a membership change. This is needed if the leader has
+// become the only voter, because raft then never confirms the earlier requests.
 func (n *Node) repeatReadIndex() {
 	if n.readAsked > n.readConfirmed {
 		n.ReadIndex(n.readAsked)
 	}
 }
 
-// ReadConfirmed returns the highest number for which this member is known to have led when
-// ReadIndex was called. Everything that was committed by then, by any leader, is applied
-// here. A number from before this leadership may never be confirmed.
+// ReadConfirmed returns the highest number of a confirmed ReadIndex request: this member is known to
+// have led when that request was made. Everything that any leader had committed by then is applied
+// on this member. A request from before this leadership may never be confirmed.
 func (n *Node) ReadConfirmed() uint64 {
 	for len(n.readStates) > 0 && n.readStates[0].Index <= n.applied.Index {
 		n.readConfirmed = max(n.readConfirmed, binary.BigEndian.Uint64(n.readStates[0].RequestCtx))

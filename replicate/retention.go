@@ -8,13 +8,14 @@ import (
 )
 
 // RetainFrom returns the index up to which the log may be truncated without making a mirror
-// need a snapshot. It is advice: a checkpoint beyond it is safe, and costs a lagging
-// mirror a snapshot. O(members).
+// need a snapshot. The index is only advice: a checkpoint beyond it is safe, but a lagging mirror then
+// needs a snapshot. RetainFrom costs O(members). The result depends on this member's role:
 //
-//	leader    the slowest member's match index, at most RetainReachable bytes back for
-//	          a reachable member and RetainUnreachable otherwise; never beyond a snapshot
-//	          that is being sent
-//	follower  RetainFollower bytes back: it may lead next, and does not know the others' positions
+//	leader    the slowest member's match index, but at most RetainReachable bytes before the log's
+//	          end for a reachable member, and RetainUnreachable for any other; never beyond a
+//	          snapshot that is being sent
+//	follower  RetainFollower bytes before the log's end, because this member may lead next and
+//	          does not know the others' positions
 func (n *Node) RetainFrom() uint64 {
 	if n.err != nil || n.role != Leader {
 		return min(n.applied.Index, n.sizes.back(n.config.RetainFollower))
@@ -37,7 +38,7 @@ func (n *Node) RetainFrom() uint64 {
 	return keep
 }
 
-// sizeStep is how many bytes lie between two samples of sizes.
+// sizeStep is the distance in bytes between two samples that the type "sizes" takes.
 const sizeStep = 64 << 10
 
 // sizes estimates how many bytes of a log follow an index, to the precision of sizeStep
@@ -62,8 +63,8 @@ func (s *sizes) append(index uint64, size int) {
 	}
 }
 
-// back returns the lowest sampled index that is followed by at most size bytes, 0 if the
-// whole log is no larger.
+// back returns the lowest sampled index that is followed by at most "size" bytes. It returns 0 if the
+// whole log has at most that many bytes.
 func (s *sizes) back(size uint64) uint64 {
 	if s.total <= size || len(s.samples) == 0 {
 		return 0

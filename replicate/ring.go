@@ -14,25 +14,24 @@ const entryOverhead = 160
 const leastSlots = 64
 
 // Ring holds a group's newest entries, so that applying and delivering them reads no
-// disk. A Budget bounds it in bytes, and it drops the oldest entry first. The newest entry
-// stays whatever its size, until the next one comes: it is about to be applied. Only the
-// owner's loop changes the Ring; Get may be called from any goroutine and takes no
-// lock.
+// disk. A Budget bounds the Ring's bytes, and the Ring drops the oldest entry first. The newest entry
+// is about to be applied, so it stays until the next one comes, whatever its size. Only the
+// owner's loop changes the Ring; Get may be called from any goroutine and takes no lock.
 type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// grown is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set while it stays that
-	// large. The next forget may evict entries below index old. appendedBytes is the number of bytes
-	// appended since the last forget.
+	// The callback "grown" is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set
+	// while the ring stays that large. The next call of forget may evict the entries below the index
+	// "old". appendedBytes is the number of bytes appended since the last call of forget.
 	grown         func()
 	aboveIdle     bool
 	old           uint64
 	appendedBytes int64
 
-	// slots is replaced when the ring grows. A reader that still has the old slots sees
-	// the same entries: an entry never changes, and one that was truncated was never
-	// committed, so no reader asks for it.
+	// slots is replaced when the ring grows. A reader that still has the old slots sees the same entries,
+	// because an entry never changes. The old slots may still hold a truncated entry, but such an entry
+	// was never committed, so no reader asks for it.
 	slots atomic.Pointer[[]atomic.Pointer[raftpb.Entry]]
 
 	// The ring holds all entries of [first, next). Only the owner's loop uses these
@@ -99,9 +98,9 @@ func (r *Ring) put(e *raftpb.Entry) {
 	}
 }
 
-// forget evicts old entries up to applied, until only Budget.idleBytes bytes remain. It evicts nothing
-// if the group is busy. All current entries count as old at the next call. It reports whether the
-// ring is still larger than Budget.idleBytes.
+// forget evicts old entries up to the index "applied", until only Budget.idleBytes bytes remain. It
+// evicts nothing if the group is busy. All current entries count as old at the next call. forget
+// reports whether the ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
 	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {

@@ -37,7 +37,7 @@ func TestRingMatchesSliceModel(t *testing.T) {
 	ring := testRing(limit)
 	var twin []Entry
 	var old uint64          // entries below this index are old
-	var appendedBytes int64 // bytes appended since the last forget
+	var appendedBytes int64 // bytes appended since the last call of ring.forget
 	for range 20000 {
 		next := uint64(1)
 		if n := len(twin); n > 0 {

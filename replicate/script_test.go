@@ -17,7 +17,7 @@ import (
 //	campaign|tick|advance|complete|crash|restart|status|log id=1
 //	propose id=1 [lines]          proposes one entry per line
 //	sync id=1 [n=2]               the n oldest writes are durable, all by default
-//	crash id=1 [keep=1]           keep is how many pending writes survive
+//	crash id=1 [keep=1]           "keep" is the number of pending writes that survive
 //	fail id=1                     the disk breaks
 //	checkpoint id=1 index=3       raises the log's floor
 //	deliver [to=2] [n=1]          messages reach their receivers, which then advance
@@ -26,7 +26,7 @@ import (
 //	exchange [among=(1,2)]        flushes and delivers until nothing is left to do; messages to
 //	                              other members are lost
 //	forget|paused|need-snapshot|retain-from id=1
-//	read-index id=1 n=5           asks whether it leads; read-confirmed prints the result
+//	read-index id=1 n=5           asks whether the member leads; read-confirmed prints the result
 //	fence|raise-term id=1 term=5  fence also prints the durable fence
 //	disable-elections id=1 [off]
 //	transfer|unreachable|send-commits id=1 to=2
@@ -109,7 +109,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) {
 	}
 }
 
-// control runs the commands of package elect and of the owners.
+// control runs the commands that stand for calls by package elect and by a Node's owner.
 func (s *script) control(d *datadriven.TestData, m *member) bool {
 	to := uint64(option(d, "to", 0))
 	switch d.Cmd {

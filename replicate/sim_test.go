@@ -104,7 +104,7 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 	switch {
 	case e.Index <= uint64(len(s.committed)):
 		if was := s.committed[e.Index-1]; was.Term != e.Term || string(was.Payload) != string(e.Payload) {
-			s.fatalf("member %d applied %d/%d %q, want the committed entry %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload, was.Term, was.Index, was.Payload)
+			s.fatalf("member %d applied entry %d/%d %q, want the committed entry %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload, was.Term, was.Index, was.Payload)
 		}
 	default:
 		s.committed = append(s.committed, e)
@@ -116,7 +116,7 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 		}
 	}
 	if copies <= len(s.members)/2 {
-		s.fatalf("member %d applied %d/%d, which only %d disks hold", m.config.ID, e.Term, e.Index, copies)
+		s.fatalf("member %d applied entry %d/%d, but only %d disks hold that entry; want a majority", m.config.ID, e.Term, e.Index, copies)
 	}
 }
 
@@ -127,7 +127,7 @@ func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 	switch message.GetType() {
 	case raftpb.MsgVoteResp:
 		if !message.GetReject() && (disk.Term < message.GetTerm() || disk.Term == message.GetTerm() && disk.Vote != message.GetTo()) {
-			s.fatalf("member %d votes for %d in term %d before that is durable; its disk has %+v", m.config.ID, message.GetTo(), message.GetTerm(), disk)
+			s.fatalf("member %d votes for member %d in term %d before the vote is durable; its disk has the hard state %+v", m.config.ID, message.GetTo(), message.GetTerm(), disk)
 		}
 	case raftpb.MsgAppResp:
 		// If the disk has a later term, another leader may have truncated the entries. The response was
@@ -137,7 +137,7 @@ func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 			last = m.log.reached
 		}
 		if !message.GetReject() && (disk.Term < message.GetTerm() || last < message.GetIndex()) {
-			s.fatalf("member %d acks %d in term %d before that is durable; its disk has %+v, %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
+			s.fatalf("member %d acks index %d in term %d before both are durable; its disk has the hard state %+v and ends at %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
 		}
 	}
 }
@@ -244,7 +244,7 @@ func (s *simulation) deliver(i int) {
 		return
 	}
 	message := s.network[i]
-	if s.faultsOff || s.random.IntN(20) > 0 { // otherwise the message is duplicated
+	if s.faultsOff || s.random.IntN(20) > 0 { // A message that stays in the network is delivered again, as a duplicate.
 		s.network = slices.Delete(s.network, i, i+1)
 	}
 	to := s.members[message.GetTo()-1]

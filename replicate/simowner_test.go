@@ -12,11 +12,13 @@ import (
 type plan struct {
 	// quorums lists the quorums that proposals choose from.
 	quorums []Quorum
-	// held disables the election timeout, so that only rounds start elections.
+	// If held is set, the election timeout is disabled, so that only election rounds (see
+	// simulation.round) start elections.
 	held bool
-	// needed is how many positions a round waits for. A round always waits for at least a majority.
+	// needed is the number of log positions that a round waits for. A round always waits for at least
+	// a majority.
 	needed int
-	// impatient lets a round campaign as soon as it has a majority, ignoring needed.
+	// If impatient is set, a round campaigns as soon as it has a majority, and ignores "needed".
 	impatient bool
 }
 
@@ -53,7 +55,7 @@ func (s *simulation) confirm(m *simMember) {
 			}
 		}
 		if want := s.copies(c.quorum); copies < want {
-			s.fatalf("member %d confirms %d/%d under quorum %d, which only %d disks hold", m.config.ID, c.Term, c.Index, c.quorum, copies)
+			s.fatalf("member %d confirms entry %d/%d under quorum %d, but only %d disks hold the entry", m.config.ID, c.Term, c.Index, c.quorum, copies)
 		}
 		s.confirmed = append(s.confirmed, c)
 		return true
@@ -84,7 +86,7 @@ func (s *simulation) lost() (lost []confirmed) {
 }
 
 // checkConfirmed checks that no confirmed entry was lost. Quorums below a majority guarantee that
-// only under a strict plan.
+// only under a strict plan: one with "held" set and "impatient" not set.
 func (s *simulation) checkConfirmed() {
 	for _, c := range s.lost() {
 		if s.copies(c.quorum) > len(s.members)/2 || s.strict() && c.quorum != QuorumLeader {
@@ -95,7 +97,7 @@ func (s *simulation) checkConfirmed() {
 
 func (s *simulation) strict() bool { return s.plan.held && !s.plan.impatient }
 
-// checkpoint raises a member's floor: as far as RetainFrom says, or all the way.
+// checkpoint raises a member's floor, either as far as RetainFrom allows or to the last applied entry.
 func (s *simulation) checkpoint(m *simMember) {
 	if !m.up || m.node.Err() != nil {
 		return
@@ -108,7 +110,7 @@ func (s *simulation) checkpoint(m *simMember) {
 		return
 	}
 	m.checkpoint(to)
-	if s.random.IntN(2) == 0 { // otherwise the Node must discover the new floor itself
+	if s.random.IntN(2) == 0 { // Without this call, the Node must discover the new floor itself.
 		m.node.Checkpointed(m.log.floor)
 	}
 }
@@ -161,8 +163,9 @@ func (s *simulation) reaches(a, b *simMember) bool {
 	return a == b || !s.cut[[2]uint64{a.config.ID, b.config.ID}] && !s.cut[[2]uint64{b.config.ID, a.config.ID}]
 }
 
-// round simulates a round of package elect in one step. A member takes part if m reaches it and it
-// suspects its leader. These members fence the leader off, and the one with the best log campaigns.
+// round simulates an election round of package elect in one step. The round starts only if m suspects
+// its leader. Each running member that m reaches takes part, unless that member is a leader. The
+// participants fence off the old leader, and the participant with the best log campaigns.
 func (s *simulation) round(m *simMember) {
 	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
 		return
@@ -207,7 +210,7 @@ func (s *simulation) round(m *simMember) {
 			}
 		}
 		if !other.up {
-			return // its disk broke
+			return // That member's disk broke.
 		}
 		if other.node.Status().Last.Compare(best.node.Status().Last) > 0 {
 			best = other

@@ -12,7 +12,7 @@ import (
 // storage is raft's view of a group's log; it implements raft.Storage. It answers from
 // memory (terms, Ring) and reads the log only for entries that have left the Ring. It
 // includes entries that were handed to the log and are not durable yet. That is safe:
-// raft takes such entries from its own unstable part, and asks here only for those
+// raft takes such entries from its own unstable log, and asks the storage only for entries
 // whose write has completed.
 type storage struct {
 	group   entry.GroupID
@@ -23,7 +23,7 @@ type storage struct {
 	members Members
 
 	// pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
-	// paced. Only reads for mirrors that are far behind are paced.
+	// paced. Only reads for mirrors that are far behind are paced (rate-limited): see feed.go.
 	pacedUpTo func(lo uint64) (upto uint64)
 	feeder    Feeder
 	feeds     feeds
@@ -58,8 +58,8 @@ func (s *storage) Term(index uint64) (uint64, error) {
 	return s.terms.at(index), nil
 }
 
-// Entries implements raft.Storage. Entries from the Ring are shared, not copied. It may
-// return fewer than fit into maxSize: raft asks again.
+// Entries implements raft.Storage. Entries from the Ring are shared, not copied. The result may have
+// fewer entries than fit into maxSize; raft then asks again for the rest.
 func (s *storage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if lo <= s.terms.floor().Index {
 		return nil, raft.ErrCompacted
@@ -85,7 +85,7 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 }
 
 // take collects consecutive entries from lo on, up to but not including hi: as many as
-// fit into maxSize, and at least one if there is one at lo.
+// fit into maxSize, and at least one if an entry exists at lo.
 func take(entry func(uint64) *raftpb.Entry, lo, hi, maxSize uint64) (entries []*raftpb.Entry, size uint64) {
 	for index := lo; index < hi; index++ {
 		e := entry(index)

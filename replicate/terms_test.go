@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// The test appends, discards and raises the floor at random, and compares the result with a table
-// of one term per entry. It then reads the runs back.
+// The test appends entries, discards entries and raises the floor at random. It compares the result
+// with a table of one term per entry. It then rebuilds the runs with readTerms.
 func TestTermsMatchTableModel(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -65,9 +65,9 @@ func TestReadingTermsPassesErrorsOn(t *testing.T) {
 	floor, last := entry.Position{}, entry.Position{Term: 3, Index: 100}
 	broken := errors.New("broken")
 	if _, err := readTerms(floor, last, func(uint64) (uint64, error) { return 0, broken }); !errors.Is(err, broken) {
-		t.Error(err)
+		t.Errorf("readTerms returned %v, want the error of the term function", err)
 	}
 	if _, err := readTerms(floor, last, func(uint64) (uint64, error) { return 0, nil }); !errors.Is(err, ErrState) {
-		t.Error(err)
+		t.Errorf("readTerms returned %v for a log without its last term, want ErrState", err)
 	}
 }

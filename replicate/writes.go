@@ -8,7 +8,7 @@ type writeQueue struct {
 	// queue[head:] are the writes. Their numbers are consecutive.
 	queue []write
 	head  int
-	// next is the number of the newest write ever pushed, 0 for none.
+	// next is the number of the newest write that was ever pushed, or 0 if there was none.
 	next uint64
 	// entries and bytes are sums over the writes in the queue.
 	entries int
@@ -17,11 +17,11 @@ type writeQueue struct {
 
 type write struct {
 	number uint64
-	// first is the index of its first entry, 0 without entries.
+	// first is the index of the write's first entry, or 0 if it has no entries.
 	first   uint64
 	entries int
 	bytes   uint64
-	// responses are sent or stepped once this write and all before it are durable.
+	// responses are sent, or passed to the local raft, once this write and all earlier writes are durable.
 	responses []*raftpb.Message
 	// done is set if this write became durable before an earlier write.
 	done bool
@@ -81,8 +81,8 @@ func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
 	return false
 }
 
-// oldest returns the number of the oldest write in the queue, or of the next one if it is
-// empty.
+// oldest returns the number of the oldest write in the queue. If the queue is empty, it returns the
+// number that the next write will get.
 func (q *writeQueue) oldest() uint64 {
 	if q.len() == 0 {
 		return q.next + 1
@@ -111,7 +111,7 @@ func (q *writeQueue) done(number uint64) {
 	}
 }
 
-// pop removes the oldest write if its number is at most upto or if it is done.
+// pop removes the oldest write if its number is at most upto or if it is marked as done.
 func (q *writeQueue) pop(upto uint64) (responses []*raftpb.Message, ok bool) {
 	if q.len() == 0 || q.queue[q.head].number > upto && !q.queue[q.head].done {
 		return nil, false
