@@ -9,7 +9,7 @@ import (
 // ChannelID is a channel of some connection. Unacked messages belong to it.
 type ChannelID uint64
 
-// ConsumerID is one consumer, unique in its group. 0 is none.
+// ConsumerID identifies a consumer, and is unique in its group. 0 means no consumer.
 type ConsumerID uint64
 
 // Consumer is a subscription.
@@ -26,7 +26,8 @@ type Consumer struct {
 }
 
 // consumer is a Consumer and its delivery state. Messages fetched with Get belong to a placeholder
-// consumer per channel and queue (forGet), which is never dispatched to.
+// consumer (see forGet), of which there is one per channel and queue. The dispatcher never chooses a
+// placeholder for a delivery.
 type consumer struct {
 	Consumer
 	queue        *dispatchQueue
@@ -42,8 +43,8 @@ type consumer struct {
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
-	// list is the list in which the consumer waits: its priority's list in the service queue, or
-	// channel.waiting. It is nil while the consumer's own limits allow no delivery.
+	// list is the list in which the consumer waits: its priority's list in dispatchQueue.serviceQueue,
+	// or channel.waiting. It is nil while the consumer's own limits allow no delivery.
 	list       *consumerList
 	prev, next *consumer
 }
@@ -66,7 +67,7 @@ type channel struct {
 	closing   bool
 	suspended bool // see Dispatcher.Suspend
 
-	// waiting holds the consumers whose turn came while the prefetch was used up. Each settled
+	// The list "waiting" holds consumers whose turn came while the prefetch was used up. Each settled
 	// delivery wakes one of them. A woken consumer that finds no message wakes the next, so free
 	// prefetch never goes unused.
 	waiting consumerList
@@ -140,12 +141,13 @@ func (c *consumer) leaveList() {
 
 // dispatchQueue is a queue as the dispatcher sees it.
 //
-// Invariants: owners and requeued are disjoint sets of the queue's messages. Messages in requeued
-// are below their level's cursor, and every message below the cursor is in one of the two sets. So
-// a message is ready if it is in requeued, or if it is at or above the cursor and has no owner.
+// Invariants: the tables "owners" and "requeued" hold disjoint sets of the queue's messages. Each
+// priority level has a cursor. Requeued messages are below their level's cursor, and every message
+// below the cursor is in one of the two tables. So a message is ready if it is requeued, or if it is
+// at or above the cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
-	owners   table[uint32]   // owner of each message that is not ready: a slot, settling or requeuing
+	owners   table[uint32]   // owner of each message that is not ready: a consumer's slot, or the constant settling or requeuing
 	requeued table[uint8]    // requeued messages, which are ready again
 	top      dispatchLevel   // the highest priority
 	lower    []dispatchLevel // the other priorities, highest first
@@ -179,14 +181,15 @@ type dispatchQueue struct {
 	hasRemovable bool                      // in Dispatcher.removable
 }
 
-// Owners of messages that are not ready. Slots are numbered from firstSlot on.
+// These constants are the owners of messages that are not ready. Consumers have slots, which are
+// numbered from firstSlot on.
 const (
 	settling  = 1 // awaits a Settle: acked, rejected, delivered without ack, or removable
 	requeuing = 2 // awaits a Requeue that this leader proposed
 	firstSlot = 3 // delivered to the consumer with that slot
 )
 
-// consumersAt returns the service queue's list of a priority.
+// consumersAt returns the list in serviceQueue that holds the consumers of the given priority.
 func (dq *dispatchQueue) consumersAt(priority int32) *consumerList {
 	i, ok := slices.BinarySearchFunc(dq.serviceQueue, priority, func(l *consumerList, p int32) int {
 		return int(int64(p) - int64(l.priority)) // descending
@@ -213,7 +216,8 @@ func (dq *dispatchQueue) peek() (id uint64, r record, ok bool) {
 	return dq.firstReady(0, len(dq.lower))
 }
 
-// assign gives an owner to the message that peek or firstReady returned. l is its level.
+// assign gives an owner to the message that peek or firstReady returned. The argument l is the
+// message's priority level.
 func (d *Dispatcher) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
 	if id < l.cursor {
 		dq.requeued.delete(id)

@@ -9,25 +9,27 @@ import (
 )
 
 const (
-	// streamMemory is how long a queue remembers a stream of dead letters after its last death.
-	// streamSweep is how often a machine looks for older streams.
+	// streamMemory is how long a queue remembers a stream of dead letters (see Death.Stream) after the
+	// stream's last death. streamSweep is how often a Machine looks for streams that are older than that.
 	streamMemory = 24 * time.Hour
 	streamSweep  = time.Hour
-	// maxStreamRuns bounds the runs in all streams of a group. Most streams have one run, and take
-	// about 100 bytes. Above the bound, the older half of the runs is forgotten.
+	// maxStreamRuns bounds the number of runs (ranges of consecutive sequences) in all streams of a group.
+	// Most streams have one run, and take about 100 bytes. Above the bound, the older half of the runs
+	// is forgotten.
 	maxStreamRuns = 1 << 17
 )
 
 // receivedLetters records which dead letters a queue has received.
 type receivedLetters struct {
 	streams map[uint64]letterStream // by Death.Stream
-	// forgotten is the latest Death.At of all forgotten streams, or 0. The queue can't detect
+	// The field "forgotten" is the latest Death.At of all forgotten streams, or 0. The queue can't detect
 	// duplicates of dead letters that died at or before that time.
 	forgotten int64
 }
 
 // letterStream records the dead letters of one Death.Stream. The highest sequence alone is not
-// enough: after bindings change, a retry may bring a lower sequence for the first time.
+// enough: after bindings change, a retry may bring a dead letter with a lower sequence that this
+// queue has never received.
 type letterStream struct {
 	latest int64 // the highest Death.At
 	// runs are the sequences that the queue has received, or that are settled at their source.
@@ -37,7 +39,7 @@ type letterStream struct {
 
 type sequenceRun struct{ first, last uint64 }
 
-// from returns the index of the first run that ends at or after a sequence.
+// The method "from" returns the index of the first run that ends at or after a sequence.
 func (s *letterStream) from(sequence uint64) int {
 	return sort.Search(len(s.runs), func(i int) bool { return s.runs[i].last >= sequence })
 }
@@ -62,8 +64,9 @@ func (s *letterStream) add(r sequenceRun) {
 }
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
-// target queue accepts it once, however often it is retried. settled is the sequence up to which all
-// dead messages have left the source queue. Brokers read the op from format level 2 on.
+// target queue accepts the dead letter once, however often it is retried. The argument "settled" is
+// the sequence up to which all dead messages have left the source queue. Brokers read the op from
+// format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
@@ -109,7 +112,7 @@ func (m *Machine) receive(q *queueState, op *Op) bool {
 	return true
 }
 
-// sweepStreams forgets old streams once per streamSweep. before is the previous batch's time.
+// sweepStreams forgets old streams once per streamSweep. Its argument is the previous batch's time.
 func (m *Machine) sweepStreams(before int64) {
 	if m.streamRuns > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
 		m.forgetStreams(m.now - int64(streamMemory))
@@ -120,7 +123,7 @@ func (m *Machine) sweepStreams(before int64) {
 func (m *Machine) forgetStreams(upTo int64) {
 	for _, q := range m.queues {
 		streams := q.received.streams
-		q.received.streams = nil // A map never shrinks.
+		q.received.streams = nil // Build a new map, because a Go map never shrinks.
 		for id, s := range streams {
 			if s.latest > upTo {
 				q.received.put(id, s)
@@ -184,7 +187,7 @@ func (r *receivedLetters) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// restore reads what append wrote.
+// restore decodes the data that the method "append" wrote.
 func (r *receivedLetters) restore(in *blockReader) {
 	r.forgotten = in.time()
 	for range in.uvarint() {

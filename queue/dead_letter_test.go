@@ -24,7 +24,7 @@ func sideWith(queues ...Settings) *side {
 	return s
 }
 
-// fill enqueues a message to queue 1 for each byte of contents.
+// fill enqueues one message to queue 1 for each byte of the string.
 func (s *side) fill(contents string) {
 	for _, c := range []byte(contents) {
 		s.apply(1, append(AppendEnqueue(nil, []entry.QueueID{1}, 1), c))

@@ -13,8 +13,9 @@ import (
 
 // Death identifies the death of a message, and so every copy of its dead letter.
 type Death struct {
-	// Stream is a random number that each leader picks for each queue. A counter could repeat after a
-	// group has lost entries, and new dead letters would then be dropped as duplicates.
+	// Stream is a random number that each leader picks for each queue. It is not a counter, because a
+	// counter could repeat after a group has lost entries. New dead letters would then be dropped as
+	// duplicates.
 	Stream uint64
 	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if the
 	// death is not in the log.
@@ -22,18 +23,18 @@ type Death struct {
 	At       int64 // the time of the batch, in nanoseconds of the Unix epoch
 }
 
-// loggedDeath is kept with a dead message until it is settled.
+// loggedDeath is kept with a dead message until the message is settled.
 type loggedDeath struct {
 	Death
 	cause Cause
 }
 
 // AppendDie appends an op that marks messages as dead, so that no later leader delivers them. Their
-// sequences start at first and follow the order of the ranges. Messages that are gone or already
-// dead are ignored. Brokers read the op from format level 2 on.
+// sequences start at the argument "first" and follow the order of the ranges. Messages that are gone
+// or already dead are ignored. Brokers read the op from format level 2 on.
 //
-// REQUIRES: the messages are settling in the dispatcher, and first is above the sequences of the
-// queue's dead messages.
+// REQUIRES: the dispatcher has marked the messages as settling, and "first" is above the sequences of
+// the queue's dead messages.
 func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ranges []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Die, q), uint64(why))
 	dst = binary.AppendUvarint(binary.LittleEndian.AppendUint64(dst, stream), first)
@@ -87,7 +88,7 @@ type DeadRun struct {
 }
 
 // InheritDead returns the messages that died under earlier leaders, by queue and in order of death,
-// and marks them as settling. The caller calls it right after NewDispatcher and dead-letters the
+// and marks them as settling. Call it right after NewDispatcher, and then dead-letter the returned
 // messages. It costs O(queues) plus a sort of the dead messages.
 func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 	type message struct {

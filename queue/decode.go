@@ -30,7 +30,7 @@ type Op struct {
 	Session  entry.SessionID // AddRecipient, RemoveRecipient
 	Lifetime time.Duration   // EnqueueExpiring
 	Messages int64           // ReportUnacked: by how much the unacked count has changed
-	Bytes    int64           // ReportUnacked: the same in bytes of bodies
+	Bytes    int64           // ReportUnacked: by how much the unacked body bytes have changed
 	Capacity uint64          // ReportUnacked: how many more messages the consumers could receive
 	Sequence uint64          // enqueues: the producer's sequence, 0 for none
 	Priority uint8           // enqueues
@@ -48,15 +48,16 @@ type Op struct {
 	producer, withoutUser []byte
 }
 
-// Queues returns the number of queues that an enqueue names.
+// Queues returns the number of target queues of an enqueue.
 func (o *Op) Queues() int { return len(o.queues) / 8 }
 
-// QueueAt returns the i-th queue that an enqueue names.
+// QueueAt returns the i-th target queue of an enqueue.
 func (o *Op) QueueAt(i int) entry.QueueID {
 	return entry.QueueID(binary.LittleEndian.Uint64(o.queues[8*i:]))
 }
 
-// Producer returns the producer of an enqueue with a Sequence. user is nil if it has none.
+// Producer returns the producer of an enqueue that has a Sequence. The result "user" is nil if the
+// producer has no user.
 func (o *Op) Producer() (vhost, producer, user []byte) { return splitProducer(o.producer) }
 
 // Settings decodes the settings of a Create.
@@ -80,7 +81,7 @@ type Batch struct {
 // batchOfOps returns a Batch on which NextOp reads the ops of one submission.
 func batchOfOps(ops []byte) Batch { return Batch{payload: ops, ops: varint.NewReader(ops)} }
 
-// Open starts decoding payload, which must not change meanwhile. It reuses the range buffer.
+// Open starts decoding a payload, which must not change during decoding. It reuses the range buffer.
 func (b *Batch) Open(payload []byte) error {
 	*b = Batch{payload: payload, submissions: varint.NewReader(payload), ranges: b.ranges[:0]}
 	if len(payload) == 0 {
@@ -113,8 +114,8 @@ func (b *Batch) Err() error {
 	return b.submissions.Err(errBatch)
 }
 
-// NextSubmission goes to the next submission and skips ops of the current one that were not
-// read. It returns false at the end and after an error.
+// NextSubmission advances to the next submission, and skips any unread ops of the current submission.
+// It returns false at the end of the batch and after an error.
 func (b *Batch) NextSubmission() bool {
 	r := &b.submissions
 	if r.Len() == 0 || b.ops.Failed() {
@@ -194,7 +195,7 @@ func readSequence(r *varint.Reader) uint64 {
 	return n
 }
 
-// readEnqueue reads an enqueue, and the Prioritized that may precede it.
+// readEnqueue reads an enqueue, and the op Prioritized that may precede it.
 func (o *Op) readEnqueue(r *varint.Reader) {
 	if o.Kind == Prioritized {
 		o.Priority, o.Kind = r.Byte(), Kind(r.Byte())
@@ -242,7 +243,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	}
 }
 
-// readRanges reads ranges into the buffer, each checked to be First ≤ Last.
+// readRanges reads ranges into the buffer. It checks that First ≤ Last in each range.
 func (b *Batch) readRanges() []entry.Range {
 	r := &b.ops
 	b.ranges = b.ranges[:0]

@@ -2,8 +2,8 @@ package queue
 
 import "slices"
 
-// ProducerWindow is the number of sequences remembered per producer, counting down from its
-// highest.
+// ProducerWindow is the number of sequences remembered per producer, counting down from the
+// producer's highest sequence.
 const ProducerWindow = 8192
 
 // maxSequence is the highest sequence that a publish may have.
@@ -13,17 +13,18 @@ const maxSequence = 1<<63 - 1
 // bitmap that starts at the oldest missing sequence. So it takes almost no memory if sequences
 // arrive in order, and at most 1 KiB.
 //
-// The last word holds the highest sequence. A sequence below words[0] was enqueued if and only if
-// it is at least first.
+// The last word holds the bit of the highest sequence. A sequence that lies before words[0] was
+// enqueued if and only if it is at least w.first.
 type dedupWindow struct {
 	highest, first uint64 // 0 while the window is empty
 	words          []uint64
 }
 
-// base returns the first sequence of words, a multiple of 64.
+// base returns the sequence of the first bit in w.words. It is a multiple of 64.
 func (w *dedupWindow) base() uint64 { return (w.highest/64 + 1 - uint64(len(w.words))) * 64 }
 
-// below reports whether seq lies below the window: it is unknown whether it was enqueued.
+// The method "below" reports whether seq lies below the window. It is then unknown whether seq was
+// enqueued.
 func (w *dedupWindow) below(seq uint64) bool { return seq+ProducerWindow <= w.highest }
 
 // has reports whether seq was enqueued. REQUIRES: !below(seq).
@@ -35,8 +36,8 @@ func (w *dedupWindow) has(seq uint64) bool {
 	return seq < base || w.words[(seq-base)/64]>>(seq%64)&1 == 1
 }
 
-// add records that seq was enqueued. O(words) at worst, O(1) in order. REQUIRES:
-// !below(seq).
+// add records that seq was enqueued. It costs O(1) if sequences arrive in order, and O(words) at
+// worst. REQUIRES: !below(seq).
 func (w *dedupWindow) add(seq uint64) {
 	switch {
 	case w.highest == 0:
@@ -52,7 +53,7 @@ func (w *dedupWindow) add(seq uint64) {
 	w.trim()
 }
 
-// raise makes seq the highest, and drops the words below the window.
+// raise sets w.highest to seq, and drops the words below the window.
 func (w *dedupWindow) raise(seq uint64) {
 	base := w.base()
 	lowest := base
@@ -66,12 +67,12 @@ func (w *dedupWindow) raise(seq uint64) {
 	clear(w.words[n:])
 }
 
-// lower sets first to seq. No sequence between seq and the old first was enqueued.
+// lower sets w.first to seq. No sequence between seq and the old value of w.first was enqueued.
 func (w *dedupWindow) lower(seq uint64) {
 	base := w.base()
 	more := make([]uint64, (base-seq&^63)/64, int((base-seq&^63)/64)+len(w.words))
 	for i := range more {
-		// Sequences from the old first on were enqueued, but had no word yet.
+		// Sequences at or above the old w.first were enqueued, but had no word yet.
 		switch at := seq&^63 + uint64(i)*64; {
 		case at >= w.first:
 			more[i] = ^uint64(0)
@@ -122,7 +123,7 @@ func (w *dedupWindow) valid() bool {
 	if w.first < base {
 		return true
 	}
-	// first has to be the lowest bit that is set.
+	// w.first must be the lowest bit that is set.
 	at := int((w.first - base) / 64)
 	for _, word := range w.words[:at] {
 		if word != 0 {

@@ -15,7 +15,7 @@ type Delivery struct {
 	Ref         entry.Ref
 	Deliveries  uint32 // how often it was requeued before
 	Redelivered bool
-	NoAck       bool // already settling: the caller proposes a Settle once the delivery is written
+	NoAck       bool // the message is already settling; the caller proposes a Settle once the delivery is written
 }
 
 // DispatchPending delivers as many ready messages as the consumers' limits allow. It visits each
@@ -25,7 +25,7 @@ type Delivery struct {
 // dispatcher.
 func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.removeInherited()
-	for i := 0; i < len(d.pending); i++ { // it may grow meanwhile
+	for i := 0; i < len(d.pending); i++ { // d.pending may grow during the loop.
 		dq := d.pending[i]
 		dq.pending = false
 		d.dispatch(dq, fn)
@@ -56,7 +56,8 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// A no-ack consumer uses no prefetch, so wakeNext offers the room to the next consumer.
+		// A no-ack consumer uses no prefetch. So it stays marked as woken, and wakeNext offers the free
+		// prefetch to the next consumer.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++
@@ -114,12 +115,12 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 }
 
 // Get gives the ready message with the lowest id to a channel, ignoring the channel's limits.
-// remaining is the number of messages still ready, including expired messages that have not reached
-// the head.
+// The result "remaining" is the number of messages still ready, including expired messages that have
+// not reached the head of the queue.
 //
-// If ok is false and remaining is 0, nothing is ready or there is no such queue. If ok is
-// false and remaining is not 0, the next message lies above the high-water mark: the caller
-// may retry Get once the ops of AppendReserves are applied.
+// If "ok" is false and "remaining" is 0, nothing is ready or there is no such queue. If "ok" is false
+// and "remaining" is not 0, the next message lies above the high-water mark: the caller may retry Get
+// once the ops of AppendReserves are applied.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)

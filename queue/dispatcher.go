@@ -12,7 +12,7 @@ var (
 	// ErrExclusiveUse is returned when an exclusive consumer would share a queue with another
 	// consumer.
 	ErrExclusiveUse = errors.New("queue: in exclusive use")
-	// ErrConsumer is returned for a consumer id that is in use, or 0.
+	// ErrConsumer is returned for a consumer id that is 0 or already in use.
 	ErrConsumer = errors.New("queue: consumer id is in use")
 )
 
@@ -22,9 +22,9 @@ var (
 // It reads its Machine and never changes it. The caller proposes the ops that the methods
 // ask for, and calls Applied after each entry.
 //
-// A leader creates a dispatcher once it has applied all entries of earlier terms, and drops it when
-// it steps down. The first call that names a consumer or channel registers it. Each channel must
-// eventually be closed.
+// A leader creates a dispatcher once it has applied all entries of earlier terms, and drops the
+// dispatcher when it steps down. A consumer or channel is registered by the first call that mentions
+// it. Each channel must eventually be closed.
 //
 // An unacked message costs 8 bytes. Delivering and settling cost O(1) in id order and O(log
 // messages) otherwise, regardless of the number of queues and consumers.
@@ -46,7 +46,7 @@ type Dispatcher struct {
 	pending        []*dispatchQueue // DispatchPending: messages or consumers may be ready
 	removable      []*dispatchQueue // Removable: the queue has messages to remove
 	inherited      []*dispatchQueue // removeInherited: an earlier leader may have left removals unfinished
-	overLength     []*dispatchQueue // dropHeads: more may be ready than the queue allows
+	overLength     []*dispatchQueue // dropHeads: the queue may have more ready messages than its limit allows
 	unackedChanged []*dispatchQueue // AppendUnackedReports: the reported count may be out of date
 	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
 
@@ -75,8 +75,8 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	return d
 }
 
-// Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue, and ErrExclusiveUse, which
-// an exclusive consumer also gets from a queue with a single active consumer.
+// Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. The last one is
+// also returned if the consumer is exclusive and the queue has a single active consumer.
 func (d *Dispatcher) Attach(spec Consumer) error {
 	if spec.ID == 0 || d.consumers[spec.ID] != nil {
 		return ErrConsumer
@@ -111,7 +111,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
+	c.leaveList() // If c was woken, wakeNext wakes the channel's next consumer.
 	d.noteUnackedChange(c.queue)
 	c.queue.attached--
 	c.queue.exclusive = false
@@ -187,9 +187,9 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 	return upto, append(except, spared...)
 }
 
-// NotReady returns the messages of a queue that are delivered or settling, for
-// AppendDeleteEmpty. Requeuing ones are not among them: their Requeue was proposed before, so
-// they are ready by the time the deletion is applied.
+// NotReady returns the messages of a queue that are delivered or settling, for AppendDeleteEmpty. It
+// omits messages that are being requeued: their Requeue was proposed before the deletion, so they are
+// ready by the time the deletion is applied.
 func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
@@ -259,7 +259,7 @@ func (d *Dispatcher) removeConsumer(c *consumer) {
 	c.unlink()
 }
 
-// joinServiceQueue puts a consumer into its queue's service queue if it can receive and is
+// joinServiceQueue puts a consumer into its queue's serviceQueue, if the consumer can receive and is
 // not there yet.
 func (d *Dispatcher) joinServiceQueue(c *consumer) {
 	d.noteUnackedChange(c.queue)
@@ -277,15 +277,15 @@ func (d *Dispatcher) schedule(dq *dispatchQueue) {
 	}
 }
 
-// wake lets the next consumer that waits for its channel's prefetch compete for messages
-// again, if the prefetch allows a delivery.
+// wake takes the next consumer that waits for its channel's prefetch, and lets it compete for messages
+// again. It does nothing if the prefetch allows no delivery.
 func (d *Dispatcher) wake(ch *channel) {
 	c := ch.waiting.first
 	if c == nil || ch.full() {
 		return
 	}
 	c.leaveList()
-	if !c.woken { // Otherwise it is already in the queue's list.
+	if !c.woken { // A woken consumer is already in c.queue.woken.
 		c.woken = true
 		c.queue.woken = append(c.queue.woken, c)
 	}
@@ -293,9 +293,9 @@ func (d *Dispatcher) wake(ch *channel) {
 }
 
 // RestoreUnacked records messages that an earlier leader delivered to a channel. They are assigned
-// to the reattached consumer id, or count as Get responses if id is 0 or unknown. It returns the
-// messages that the channel can't keep because they are gone, dropped, settling, or delivered to
-// another channel.
+// to the reattached consumer with the given id, or count as Get responses if the id is 0 or unknown.
+// It returns the messages that the channel can't keep because they are gone, dropped, settling, or
+// delivered to another channel.
 func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
 	dq := d.open(q)
 	if dq == nil {
@@ -349,7 +349,7 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	return refused
 }
 
-// getter returns the consumer that stands for a channel's Gets from a queue.
+// getter returns the placeholder consumer that owns a channel's Gets from a queue.
 func (d *Dispatcher) getter(ch *channel, dq *dispatchQueue) *consumer {
 	if c := ch.getters[dq]; c != nil {
 		return c

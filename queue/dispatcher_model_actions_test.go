@@ -84,7 +84,8 @@ func (w *dispatchModel) act(t *rapid.T) {
 	}
 }
 
-// claim claims some messages, or settles or unclaims the claimed messages.
+// claim calls Claim for some messages. If messages are already claimed, it settles or unclaims them
+// instead.
 func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 	if w.given[q] == nil {
 		return
@@ -101,7 +102,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 				delete(w.given[q], id)
 			}
 		}
-		w.removeRequeued(q) // Earlier leaders may have requeued them.
+		w.removeRequeued(q) // Earlier leaders may have requeued the unclaimed messages too often.
 		return
 	}
 	var asked, want []entry.Range
@@ -116,7 +117,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 	}
 	got := w.d.Claim(q, asked)
 	if !slices.Equal(got, want) {
-		t.Fatalf("claimed %v of %v, want %v", got, asked, want)
+		t.Fatalf("Claim returned %v for the requested messages %v, want %v", got, asked, want)
 	}
 	w.claimed[q] = got
 }
@@ -180,13 +181,13 @@ func (w *dispatchModel) get(t *rapid.T, q entry.QueueID, ch ChannelID) {
 	before := len(w.ready(q))
 	if info, _ := w.m.Queue(q); before > 0 && levelIn(info, w.ready(q)[0].ID).HighWater < w.ready(q)[0].ID {
 		if _, remaining, ok := w.d.Get(q, ch, noAck); ok || remaining != uint64(before) || !w.awaitsReserve(q, w.ready(q)[0].ID) {
-			t.Fatalf("Get above the high-water mark: ok %v, %d remaining, want false, %d and a pending Reserve", ok, remaining, before)
+			t.Fatalf("Get above the high-water mark returned ok = %v with %d remaining, want false with %d remaining and a pending Reserve", ok, remaining, before)
 		}
 		return
 	}
 	d, remaining, ok := w.d.Get(q, ch, noAck)
 	if ok != (before > 0) || ok && remaining != uint64(before-1) {
-		t.Fatalf("Get: ok %v, %d remaining of %d, want it to take one message if any is ready", ok, remaining, before)
+		t.Fatalf("Get returned ok = %v and left %d of %d ready messages, want it to take one message if any is ready", ok, remaining, before)
 	}
 	if !ok {
 		return
@@ -211,14 +212,15 @@ func (w *dispatchModel) getLostAnswer(t *rapid.T, q entry.QueueID, ch ChannelID)
 		}
 		d, remaining, ok := w.d.Get(q, ch, false)
 		if !ok || d.Message != id || d.Channel != ch || d.Consumer != 0 || remaining != uint64(len(w.ready(q))) {
-			t.Fatalf("Get: ok %v, delivery %+v, %d remaining, want the lost message %d", ok, d, remaining, id)
+			t.Fatalf("Get returned ok = %v and delivery %+v with %d remaining, want the lost message %d", ok, d, remaining, id)
 		}
 		return true
 	}
 	return false
 }
 
-// breakLink suspends a channel, or resumes it after some of its deliveries were lost.
+// breakLink suspends a channel. If the channel is already suspended, breakLink resumes it as if some
+// of its deliveries had been lost.
 func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 	if w.d.channels[ch] == nil {
 		return
@@ -330,7 +332,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 	}
 }
 
-// recovered marks ready messages as redelivered if they precede a delivered message.
+// The method "recovered" marks ready messages as redelivered if they precede a delivered message.
 func (w *dispatchModel) recovered() {
 	w.d.Recovered()
 	for _, q := range w.m.Queues() {
@@ -419,7 +421,7 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 		tell = w.d.Requeue
 	}
 	if got := tell(ch, q, ranges); got != want {
-		t.Fatalf("settled %d of %v, want %d", got, ranges, want)
+		t.Fatalf("the dispatcher settled or requeued %d messages of the ranges %v, want %d", got, ranges, want)
 	}
 	if back {
 		w.propose(AppendRequeue(nil, q, mine))
@@ -428,9 +430,9 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 	}
 }
 
-// resubmit proposes an op that was already submitted to an earlier leader. A Requeue may name
-// messages that another channel now holds or has settled. A Settle never names such messages: it
-// would have been applied before their redelivery.
+// resubmit proposes an op that was already submitted to an earlier leader. A Requeue may refer to
+// messages that another channel now holds or has settled. A Settle never refers to such messages,
+// because it would have been applied before they were redelivered.
 func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	info, ok := w.m.Queue(q)
 	if !ok {

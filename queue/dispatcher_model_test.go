@@ -167,7 +167,7 @@ func (w *dispatchModel) deliver(t *rapid.T, d Delivery) {
 		t.Fatalf("delivery %+v does not match its consumer %+v", d, c)
 	}
 	if !w.canReceive(c) {
-		t.Fatalf("delivery %+v is above the limits of %+v", d, c)
+		t.Fatalf("delivery %+v exceeds the limits of consumer %+v", d, c)
 	}
 	for _, other := range w.specs {
 		shared := w.prefetches[other.Channel] > 0 // A consumer of another queue may be served first.
@@ -186,10 +186,10 @@ func (w *dispatchModel) check(t *rapid.T, d Delivery) {
 	w.removeExpired(d.Queue, d.Message)
 	ready := w.ready(d.Queue)
 	if at, ok := w.m.Expiry(d.Queue, d.Message); ok && at <= w.now && (at != immediately || d.Message <= levelIn(w.checked[d.Queue], d.Message).Last) {
-		t.Fatalf("delivery %+v at %d, but the message expired at %d", d, w.now, at)
+		t.Fatalf("delivery %+v was made at time %d, but the message expired at time %d", d, w.now, at)
 	}
 	if len(ready) == 0 || ready[0].ID != d.Message {
-		t.Fatalf("delivery %+v, want the first of the ready messages %v", d, ready)
+		t.Fatalf("the delivery is %+v, want the first of the ready messages %v", d, ready)
 	}
 	m := ready[0]
 	info, _ := w.m.Queue(d.Queue)
@@ -240,8 +240,8 @@ func (w *dispatchModel) awaitsReserve(q entry.QueueID, id entry.MessageID) bool 
 	return id > mark && (w.d.queues[q].levelOf(uint64(id)).reserved > uint64(mark) || w.d.NeedsReserve())
 }
 
-// removeExpired removes expired messages from the head of a queue, up to message upto. If upto is
-// 0, it removes them from the head of each priority.
+// removeExpired removes expired messages from the head of a queue, and stops before the id "upto". If
+// that id is 0, it removes expired messages from the head of each priority.
 func (w *dispatchModel) removeExpired(q entry.QueueID, upto entry.MessageID) {
 	done := map[entry.MessageID]bool{}
 	for _, m := range w.ready(q) {
@@ -258,7 +258,7 @@ func (w *dispatchModel) removeExpired(q entry.QueueID, upto entry.MessageID) {
 	}
 }
 
-// levelIn returns the level of a message.
+// levelIn returns the priority level of a message.
 func levelIn(info Info, id entry.MessageID) Level {
 	return append([]Level{info.Level}, info.Lower...)[id>>54]
 }
@@ -297,7 +297,7 @@ func (w *dispatchModel) settleRemovable(t *rapid.T) {
 			at := modelRemoval{q, why}
 			slices.Sort(w.removable[at])
 			if !slices.Equal(got[at], w.removable[at]) {
-				t.Fatalf("queue %d: removed %v as %v, want %v", q, got[at], why, w.removable[at])
+				t.Fatalf("queue %d: removed the messages %v with cause %v, want %v", q, got[at], why, w.removable[at])
 			}
 			delete(w.removable, at)
 		}
@@ -416,7 +416,7 @@ func (w *dispatchModel) compare(t *rapid.T) {
 		purged := func(id entry.MessageID) bool { return id <= upto && !within(except, id) }
 		w.m.Each(q, 0, func(m Message) bool {
 			if purged(m.ID) != (w.given[q][m.ID] == nil) {
-				t.Fatalf("queue %d: purge up to %d spares %v, which is wrong for message %d: want exactly the ready messages purged", q, upto, except, m.ID)
+				t.Fatalf("queue %d: a purge up to id %d, except %v, treats message %d wrongly; want exactly the ready messages purged", q, upto, except, m.ID)
 			}
 			return true
 		})
@@ -444,8 +444,8 @@ func TestDispatcherMatchesItsModel(t *testing.T) {
 // limits are the values to choose from for consumer and channel limits.
 var limits = []uint32{0, 1, 2, 5, 40}
 
-// die returns a uniformly random number. rapid's own integers are mostly small, which makes some
-// choices nearly impossible.
+// die rolls a die: it returns a uniformly random number below "sides". rapid's own integers are mostly
+// small, which makes some choices nearly impossible.
 func die(t *rapid.T, sides int) int {
 	u := rapid.Uint32().Draw(t, "die") * 2654435761
 	return int(uint64(u) * uint64(sides) >> 32)

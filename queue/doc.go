@@ -3,7 +3,7 @@
 //
 //   - Machine is the replicated state machine. Every replica applies the same
 //     committed entries and has the same queues, messages and sessions.
-//   - Dispatcher exists on the leader alone. It remembers which channel was given
+//   - Dispatcher exists only on the leader. It remembers which channel was given
 //     which message, and decides which consumer gets the next one.
 //
 // The leader's loop (broker/internal/queuegroup) owns both, on one goroutine:
@@ -18,9 +18,9 @@
 //
 //  1. The ready message with the lowest id is next. Its priority is part of its id.
 //  2. It goes to the consumer with the highest priority; among equals, round-robin.
-//  3. Consumers are skipped while their own or their channel's prefetch is used up, while
-//     too many of their deliveries are unwritten, while they are suspended or paused, and
-//     while another one is the queue's single active consumer.
+//  3. A consumer is skipped while its own or its channel's prefetch is used up, while too
+//     many of its deliveries are unwritten, while it is suspended or paused, and while
+//     another consumer is the queue's single active consumer.
 //  4. A message above the delivery high-water mark waits until a higher mark is applied.
 //
 // # Index of the code
@@ -64,7 +64,7 @@
 //	   requeued too often), delivery without ack
 //
 // A message is requeuing until its Requeue op is applied.
-// Everything but ready counts as unacked.
+// Every state except "ready" counts as unacked.
 //
 // # Replicated state and leader-only state
 //
@@ -79,8 +79,8 @@
 // So a new leader starts with all messages ready, until the gateways report which messages their
 // channels hold (RestoreUnacked).
 //
-// No leader delivers a dropped message (Drop): it only waits for its dead letter to be published. A
-// message that a full queue refuses with reject-publish-dlx is enqueued in that state.
+// No leader delivers a dropped message (Drop). Such a message only waits for its dead letter to be
+// published. A message that a full queue refuses with reject-publish-dlx is enqueued in that state.
 //
 // # Redelivery
 //
@@ -89,8 +89,8 @@
 //  1. A message that was requeued is redelivered. Its delivery count says so.
 //  2. Before a message leaves the leader, two things are in the log: its id is at most
 //     the queue's delivery high-water mark (Reserve), and the session of the consumer's
-//     gateway is a recipient (AddRecipient). The mark runs ahead of deliveries, so that
-//     they rarely wait for the log.
+//     gateway is a recipient (AddRecipient), which means that it may hold deliveries. The
+//     mark runs ahead of deliveries, so that they rarely wait for the log.
 //  3. A session stops being a recipient (RemoveRecipient) when all its messages are settled or
 //     requeued.
 //  4. Each recipient reports its unacked messages to a new leader. If all answer, the leader
@@ -98,9 +98,10 @@
 //  5. If a recipient doesn't answer, all messages up to the high-water marks are
 //     redelivered (MarkRedelivered). That includes undelivered messages, but none that
 //     are enqueued later. Delivery counts don't change.
-//  6. If all answered, a message that no channel holds may still precede a message that was
-//     delivered: it was lost between the old leader and one of several consumers. It is
-//     redelivered, since its next consumer may have seen later messages: see Recovered.
+//  6. If all recipients answered, a message that no channel holds may still precede a message
+//     that was delivered. The earlier message was then lost between the old leader and one of
+//     several consumers. It is marked as redelivered, since its next consumer may have seen
+//     later messages: see Recovered.
 //
 // # Batch: the payload of one log entry
 //
@@ -145,8 +146,8 @@
 //
 // (n) is a little-endian integer of n bytes, (v) an unsigned varint, (z) a signed one.
 // Content is an encoded entry.Content; an enqueue to several queues of the group carries
-// it once. now is the leader's clock in nanoseconds of the Unix epoch. A message that has
-// an expiration, or comes to a queue with a TTL, expires at now plus the smaller of the two.
+// it once. The field "now" is the leader's clock in nanoseconds of the Unix epoch. A message that has
+// an expiration, or comes to a queue with a TTL, expires at "now" plus the smaller of the two.
 // An empty payload is an empty batch (raft's own entries at the start of a term).
 //
 // # Producers
@@ -162,19 +163,19 @@
 //   - A publish that no queue took, because its queues are gone, is not remembered.
 //
 // A producer is identified by vhost, user and name, so another user can't use up its numbers.
-// Release 0.1.0 did not record the user (op 10, instead of op 19). Its sequences stay under vhost
-// and name for a day after the upgrade. Lookups check that key too, so a publish that is retried
-// after the upgrade is recognized. A duplicate is still possible in one case: the retry (with a
-// user) is enqueued, and the first copy (without a user) arrives after it.
+// Release 0.1.0 did not record the user (op 10, instead of op 19). The sequences that it recorded stay
+// under the key of vhost and name for a day after the upgrade. Lookups check that key too, so a
+// publish that is retried after the upgrade is recognized. A duplicate is still possible in one
+// case: the retry (with a user) is enqueued, and the first copy (without a user) arrives after it.
 //
 // Producers are forgotten after a day without a publish. Above 100,000 producers or 64 MiB, the
 // least recently active producers are forgotten.
 //
 // # Dead letters
 //
-// A dead letter is enqueued in one group, and then its message is settled in another. If the
-// source's leader is lost in between, the next leader publishes the dead letter again. These
-// rules ensure that it is still enqueued only once:
+// A dead letter is enqueued in one group, and then the original message is settled in another, the
+// source group. If the source's leader is lost in between, the next leader publishes the dead letter
+// again. These rules ensure that the dead letter is still enqueued only once:
 //
 //  1. The leader logs the death before it publishes anything (Die). That gives the message a
 //     stream and a sequence. Later leaders publish it with the same values, in the same order.
@@ -183,13 +184,13 @@
 //  3. Each dead letter says up to which sequence the source has settled its dead messages. That
 //     closes the gaps left by dead letters that went to other queues, so the record stays small.
 //
-// A stream is forgotten a day after its last death, or earlier above maxStreamRuns. A dead letter
-// that may belong to a forgotten stream is enqueued. That letter and the messages before it are
-// marked as redelivered.
+// A stream is forgotten a day after its last death, or earlier if the group's streams have more than
+// maxStreamRuns runs of sequences. A dead letter that may belong to a forgotten stream is enqueued.
+// That letter and the messages before it are marked as redelivered.
 //
-// Reusing producer deduplication would lose dead letters. It refuses a sequence below the window,
-// it keeps one record for the whole group, and one full queue keeps a message out of all the
-// others.
+// The deduplication for producers is not reused here, because it would lose dead letters: it refuses
+// a sequence below the window, it keeps one record for the whole group, and with it one full queue
+// keeps a message out of all the other queues.
 //
 // # Priorities
 //
@@ -207,18 +208,19 @@
 // determines which component enforces the limits:
 //
 //   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
-//     fits. A later leader might have room for them, so messages that will be dead-lettered are
-//     dropped in the log first.
+//     fits. A later leader might have room for those messages and deliver them. So messages that
+//     will be dead-lettered are first marked as dropped in the log.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has
 //     one outcome, however often it is submitted. It counts the queue's messages minus the
 //     unacked ones, which the leader reports (ReportUnacked) before the publishes of a
-//     batch. With consumers that count is up to two entries old; otherwise it is exact.
+//     batch. If the queue has consumers, that count is up to two entries old. Without
+//     consumers it is exact.
 //
 // Only a message's body counts towards a byte limit.
 //
 // The machine remembers each session's refused publishes (the last 1024 runs of ops), so that a
-// resubmission gets the same results. An older publish that may have hit a full queue is reported
-// as refused too: a refusal does not promise that the message is in no queue.
+// resubmission gets the same results. An older publish that may have hit a full queue is also reported
+// as refused. This is allowed because a refusal does not promise that the message is in no queue.
 //
 // # Checkpoint
 //
@@ -247,7 +249,7 @@
 //
 // Sessions and queues ascend by id, so that equal states have equal bytes. Producers come
 // in the order of their last publishes. Entry times are kept for entries with messages
-// that expire by their queue's TTL; expirations are kept for messages that have their own. In a
+// that expire by their queue's TTL; expirations are kept for messages with their own expiration. In a
 // queue with priorities, a message may lie in an earlier entry than the previous message,
 // so the difference of their indexes is signed (z).
 //
@@ -257,6 +259,6 @@
 //	7  without arrivals: written while no queue has come from another group
 //	8  without departed, deaths and received: written while no queue uses these fields
 //
-// The references to each entry are counted from the messages, so a checkpoint can't
-// contradict itself. It carries no checksum: its file has one.
+// The number of references to each entry is not stored but counted from the messages, so a checkpoint
+// can't contradict itself. The checkpoint has no checksum, because its file has one.
 package queue

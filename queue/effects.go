@@ -45,7 +45,7 @@ type Effects struct {
 type Result struct {
 	Session   entry.SessionID
 	Seq       uint64
-	Duplicate bool       // it was applied before, and nothing was done; Ops has only refused publishes
+	Duplicate bool       // the submission was applied before, and nothing was done; Ops has only refused publishes
 	Ops       []OpResult // omits ops that have no result
 }
 
@@ -68,9 +68,9 @@ const (
 	OK       Code = iota
 	Exists        // Create: the queue exists, and stays as it is
 	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue
-	NotEmpty      // Delete if empty, DeleteEmpty: it has messages
+	NotEmpty      // Delete if empty, DeleteEmpty: the queue has messages
 	TooOld        // enqueue: the producer's sequence is too old to check for a duplicate
-	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused it
+	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message
 )
 
 // String returns the code's name.
@@ -102,7 +102,8 @@ type OverflowedMessage struct {
 	Message entry.MessageID
 }
 
-// RelocatedMessage is a message that came from its queue's former group, with the id that it has here.
+// RelocatedMessage is a message that came from its queue's former group. Message is its id in this
+// group.
 type RelocatedMessage struct {
 	Queue   entry.QueueID
 	Message entry.MessageID
@@ -137,8 +138,8 @@ func (fx *Effects) Reset() {
 	fx.ops, fx.ranges = fx.ops[:0], fx.ranges[:0]
 }
 
-// keep copies ranges, which live in the decoder's buffer. An append that reallocates fx.ranges
-// leaves earlier copies intact.
+// keep copies ranges out of the decoder's buffer. If the append reallocates fx.ranges, earlier copies
+// stay intact.
 func (fx *Effects) keep(ranges []entry.Range) []entry.Range {
 	start := len(fx.ranges)
 	fx.ranges = append(fx.ranges, ranges...)

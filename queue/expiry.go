@@ -14,10 +14,10 @@ const maxTTLMillis = 1 << 43
 const maxTTL = maxTTLMillis * time.Millisecond
 
 const (
-	// never is the expiry time of messages that don't expire.
+	// The constant "never" is the expiry time of messages that don't expire.
 	never = math.MaxInt64
-	// immediately is the expiry time of messages with a TTL of 0. They are delivered only if a
-	// consumer can receive them on arrival.
+	// The constant "immediately" is the expiry time of messages with a TTL of 0. They are delivered
+	// only if a consumer can receive them on arrival.
 	immediately = 1
 )
 
@@ -26,7 +26,7 @@ func milliseconds(d time.Duration) uint64 {
 	return uint64(min(max(d.Milliseconds(), 0), maxTTLMillis))
 }
 
-// deadline returns the expiry time of a message that is enqueued at now.
+// deadline returns the expiry time of a message that is enqueued at the time "now".
 func deadline(now int64, lifetime time.Duration) int64 {
 	switch {
 	case lifetime == 0:

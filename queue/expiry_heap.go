@@ -35,8 +35,8 @@ func (a *expiryHeap) Pop() any {
 	return dq
 }
 
-// AdvanceClock sets the current time for expiry, in Unix nanoseconds. The clock never goes back and
-// never lags the machine's.
+// AdvanceClock sets the current time for expiry, in Unix nanoseconds. The clock never goes back, and
+// is never behind the Machine's clock.
 func (d *Dispatcher) AdvanceClock(now int64) { d.now = max(d.now, now, d.machine.now) }
 
 // NextExpiry returns when Removable must next be called to expire messages, in Unix nanoseconds. It
@@ -74,7 +74,7 @@ func (d *Dispatcher) removeExpired() {
 	d.newExpiring = waiting
 	for left := maxRemovals; left > 0 && len(d.expiries) > 0 && d.expiries[0].expiry <= d.now; {
 		dq := heap.Pop(&d.expiries).(*dispatchQueue)
-		if dq.awaitsReserve { // Applied schedules it again with a higher mark.
+		if dq.awaitsReserve { // Applied schedules the queue again once the high-water mark is raised.
 			continue
 		}
 		left -= d.expireHeads(dq, left)
@@ -118,8 +118,8 @@ func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
 	d.noteRemovable(dq, id, why)
 }
 
-// scheduleExpiry schedules a check by Removable for when the first ready message of any priority
-// expires. REQUIRES: it is called whenever that message may have changed.
+// scheduleExpiry makes Removable check the queue when the first ready message of any priority
+// expires. It must be called whenever that message may have changed.
 func (d *Dispatcher) scheduleExpiry(dq *dispatchQueue) {
 	at := int64(never)
 	for rank := range dq.ranks() {

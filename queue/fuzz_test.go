@@ -115,7 +115,7 @@ func FuzzBatch(f *testing.F) {
 		var fx Effects
 		if err := m.Apply(9, payload, &fx); err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatal(err)
+				t.Fatalf("Apply returned %v, want nil or ErrMalformed", err)
 			}
 			return
 		}
@@ -143,7 +143,7 @@ func FuzzRestore(f *testing.F) {
 		m, err := Restore(bytes.NewReader(b))
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatal(err)
+				t.Fatalf("Restore returned %v, want nil or ErrMalformed", err)
 			}
 			return
 		}

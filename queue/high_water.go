@@ -2,10 +2,11 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// The high-water mark runs ahead of deliveries by a margin, so that they don't wait for the log.
-// The ideal margin is the number of messages delivered during one commit. A smaller margin stalls
-// deliveries. A larger one needlessly marks messages as redelivered after a broker is lost. So the
-// margin starts small and doubles whenever a delivery has to wait.
+// The high-water mark is the highest id that a queue may deliver. It runs ahead of deliveries by a
+// margin, so that deliveries don't wait for the log. The ideal margin is the number of messages
+// delivered during one commit. A smaller margin stalls deliveries. A larger one needlessly marks
+// messages as redelivered after a broker is lost. So the margin starts small and doubles whenever a
+// delivery has to wait.
 //
 // The mark is raised as soon as a consumer attaches, so messages that are published later rarely
 // wait. If the queue already has a backlog, the first delivery waits.
@@ -16,7 +17,7 @@ const (
 
 // AppendReserves appends a Reserve for each queue whose deliveries approach its high-water mark.
 // The caller adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
-// true, it proposes them at once.
+// true, the caller proposes them at once.
 func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 	for _, s := range d.lowLevels {
 		l := s.level
@@ -34,8 +35,9 @@ func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 // NeedsReserve reports whether ready messages wait for the ops of AppendReserves.
 func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 
-// mayDeliver reports whether a message is at or below the high-water mark and not withheld.
-// Otherwise the queue's ready messages wait for a higher mark, or for the older messages to arrive.
+// mayDeliver reports whether a message is at or below the high-water mark and not withheld. If the
+// result is false, the queue's ready messages wait, either for a higher mark or for older messages
+// to arrive from the queue's former group.
 func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
 		return false // The message is withheld until Arrived is applied.
@@ -67,7 +69,8 @@ func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
 	}
 }
 
-// checkReserve lists a level for AppendReserves once id is within half a margin of its mark.
+// checkReserve lists a priority level for AppendReserves once id is within half a margin of the
+// level's mark.
 func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true

@@ -1,8 +1,8 @@
 package queue
 
 // Recovered ends a new leader's recovery. The leader calls it once, in one of two cases:
-//   - All recipients have reported their unacked messages, and their Settles are applied or were
-//     passed to Resubmitted.
+//   - All recipients (gateways that may hold deliveries) have reported their unacked messages, and
+//     their Settles are applied or were passed to Resubmitted.
 //   - Some recipient has not reported, and a MarkRedelivered is proposed.
 //
 // A ready message may then have a lower id than a delivered message. An example with two consumers,
@@ -12,8 +12,8 @@ package queue
 //  2. Message 1 never arrives. B has message 2.
 //  3. The new leader has message 1 ready, and may give it to B, after message 2.
 //
-// So message 1 is marked as redelivered, like every out-of-order delivery. Keeping the order would
-// mean sending B nothing until A has received all earlier messages.
+// So message 1 is marked as redelivered, like every out-of-order delivery. To keep the order instead,
+// a leader would have to send B nothing until A has received all earlier messages.
 //
 // Requeued messages count as delivered. Each priority is checked separately, since a message of a
 // higher priority may simply have been published later.

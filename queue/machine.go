@@ -12,9 +12,9 @@ import (
 // bodies lie, and which submissions were applied. Equal entries give equal states on every
 // broker.
 //
-// A message costs 20 bytes and its entry 8 more (shared by all messages of the entry), plus
-// less than a byte for the chunks they lie in. A message with its own expiration costs 12 more
-// bytes. So does an entry that has messages for a queue with a TTL.
+// A message costs 20 bytes. Its entry costs 8 more, shared by all messages of the entry. The chunks
+// that store them add less than a byte. A message with its own expiration costs 12 more bytes. An
+// entry that has messages for a queue with a TTL also costs 12 more bytes.
 //
 // A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
@@ -24,7 +24,7 @@ type Machine struct {
 	sessions map[entry.SessionID]*session
 	// recipients are the sessions of gateways that may have been given messages.
 	recipients map[entry.SessionID]struct{}
-	entries    table[uint32] // references to each entry's messages; key: its index
+	entries    table[uint32] // number of references to each entry's messages; key: the entry's index
 	current    uint32        // references to the entry that is being applied
 	entryTimes table[int64]  // times of some entries, by their indexes: see noteTime
 	needsTime  bool          // the entry being applied has messages that expire by a queue's TTL
@@ -47,7 +47,7 @@ type queueState struct {
 	lower        []Level       // the lower priorities, if any, highest first
 	bytes        uint64        // total size of the messages' contents
 	messages     table[record] // key: the message's id
-	touched      uint64        // index of the last entry that touched it
+	touched      uint64        // index of the last entry that touched the queue
 	lastExpiring uint64        // index of the last entry with a message that expires
 	// expirations maps ids to expiry times that override the queue's TTL. It is nil until needed.
 	expirations *table[int64]
@@ -60,7 +60,7 @@ type queueState struct {
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
-	dropped  bool     // it may hold dropped messages, even if its settings have changed since
+	dropped  bool     // the queue may hold dropped messages, even if its settings have changed since they were dropped
 	departed bool     // see AppendDepart
 	// deaths maps the ids of dead messages to their deaths. It is nil while there are none.
 	deaths   *table[loggedDeath]
@@ -89,8 +89,8 @@ const maxIndex = 1<<48 - 1
 // comes near it.
 const maxMessage = 1 << 62
 
-// maxDeliveries is the highest delivery count that a record has room for. Real counts stay
-// one below: see droppedCount.
+// maxDeliveries is the highest delivery count that a record has room for. Real counts are at most
+// maxDeliveries-1, because the highest value is reserved: see droppedCount.
 const maxDeliveries = 1<<16 - 1
 
 func (r record) index() uint64      { return r.place >> 16 }
@@ -197,14 +197,14 @@ func (m *Machine) Message(q entry.QueueID, id entry.MessageID) (Message, bool) {
 	return Message{}, false
 }
 
-// Each calls fn for the queue's messages in id order, starting at from, until fn returns false.
+// Each calls fn for the queue's messages in id order, starting at the given id, until fn returns false.
 func (m *Machine) Each(q entry.QueueID, from entry.MessageID, fn func(Message) bool) {
 	if s := m.find(q); s != nil {
 		s.messages.each(uint64(from), func(id uint64, r record) bool { return fn(r.message(id)) })
 	}
 }
 
-// Live reports whether the queues have a message whose body lies in that entry.
+// Live reports whether any queue has a message whose body lies in the entry with the given index.
 func (m *Machine) Live(index uint64) bool {
 	_, ok := m.entries.get(index)
 	return ok

@@ -197,12 +197,12 @@ func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 	var fx Effects
 	must(m.Apply(5, nil, &fx))
 	if m.Applied() != 5 || !slices.Equal(fx.Released, []uint64{5}) || len(fx.Results) != 0 {
-		t.Errorf("applied %d with effects %+v, want entry 5 applied and released, without results", m.Applied(), fx)
+		t.Errorf("Applied() = %d and the effects are %+v, want entry 5 applied and released, without results", m.Applied(), fx)
 	}
 }
 
 // One goroutine writes a snapshot while the machine applies more entries. With -race, the test also
-// shows that they share no mutable state.
+// shows that the snapshot and the machine share no mutable state.
 func TestLaterEntriesDoNotChangeASnapshot(t *testing.T) {
 	m := NewMachine()
 	fill(m, 3, 20_000, 7)

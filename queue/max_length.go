@@ -7,10 +7,11 @@ import (
 )
 
 // This file is the leader's part of queue length limits. The leader removes messages from the head.
-// It also reports unacked counts, which the state machine needs to refuse publishes.
+// It also reports unacked counts, because the state machine needs them when it decides whether to
+// refuse a publish.
 
-// openLimited is like open, but returns nil unless the queue has a length limit. Such a queue can
-// be too long before it ever has a consumer.
+// openLimited is like the method "open", but returns nil unless the queue has a length limit. Such a
+// queue needs its dispatcher state early, because it can be too long before it ever has a consumer.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	if s := d.machine.find(q); s != nil && s.settings.limited() {
 		return d.open(q)
@@ -18,8 +19,8 @@ func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	return nil
 }
 
-// addUnackedBytes adds a message's body size to the unacked bytes when the message gets an
-// owner, in a queue of limited length.
+// addUnackedBytes adds a message's body size to the unacked bytes. It is called when a message in a
+// queue of limited length gets an owner.
 func (d *Dispatcher) addUnackedBytes(dq *dispatchQueue, id uint64) {
 	d.noteUnackedChange(dq)
 	if !dq.state.settings.LimitsBytes {
@@ -60,7 +61,7 @@ func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 }
 
 // dropHeads removes excess messages from the head of queues that are too long. It skips a queue
-// while a consumer could take the messages and only waits for a higher high-water mark.
+// while a consumer could take the messages and is waiting only for a higher high-water mark.
 func (d *Dispatcher) dropHeads() {
 	kept := d.overLength[:0]
 	left := maxRemovals
@@ -92,7 +93,7 @@ func (d *Dispatcher) removeOverflowed(fx *Effects) {
 			continue
 		}
 		if r, ok := dq.state.messages.get(id); !ok || r.deliveries() != droppedCount {
-			continue // It was purged, or its queue deleted and recreated, in the same entry.
+			continue // The same entry purged the message, or deleted and recreated its queue.
 		}
 		d.setOwner(dq, id, settling)
 		d.noteRemovable(dq, id, MaxLength)
@@ -108,14 +109,14 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 }
 
 // AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
-// unacked count or capacity differs from the log. A report does not justify its own entry: the
-// caller adds the reports to a batch, ahead of the publishes. The caller must propose them unless
-// this broker stops leading. O(consumers) per such queue.
+// unacked count or capacity differs from the value in the log. A report is not worth an entry of its
+// own, so the caller adds the reports to a batch, ahead of the publishes. The caller must propose them
+// unless this broker stops leading. The cost is O(consumers) per such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {
 		dq.unackedChanged = false
 		if d.queues[dq.state.id] != dq {
-			continue // It was deleted.
+			continue // The queue was deleted.
 		}
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
 		messages, bytes := uint64(dq.owners.live)-known.messages, dq.unackedBytes-known.bytes

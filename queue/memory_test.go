@@ -136,7 +136,7 @@ func TestOldMessagesKeepLittleMemory(t *testing.T) {
 	left := heapInUse() - before
 	t.Logf("%d bytes for %d messages", left, info.Messages)
 	if info.Messages != n/keep || left > 600_000 { // the pools account for 500,000
-		t.Errorf("%d bytes for %d messages, want at most 600,000 for 1,000", left, info.Messages)
+		t.Errorf("%d bytes are in use for %d messages, want at most 600,000 bytes for 1,000 messages", left, info.Messages)
 	}
 	runtime.KeepAlive(m)
 }

@@ -104,7 +104,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 	return o
 }
 
-// act applies a random entry, sometimes with many messages.
+// act applies a random entry, which sometimes has many messages.
 func (w *model) act(t *rapid.T, m *Machine, fx *Effects) {
 	if die(t, 8) == 7 {
 		var ops []modelOp

@@ -39,7 +39,8 @@ func (q *modelQueue) bodySize(m Message) uint64 {
 	return uint64(m.Ref.Size)
 }
 
-// subtractUnacked subtracts each settled message from the unacked count once.
+// subtractUnacked subtracts each settled message from the unacked count. A message that is in several
+// ranges is subtracted only once.
 func (q *modelQueue) subtractUnacked(ranges []entry.Range, settled bool) {
 	for _, m := range q.messages {
 		if within(ranges, m.ID) && settled {
@@ -80,7 +81,7 @@ func (w *model) full(o modelOp) bool {
 	return false
 }
 
-// overflow applies an enqueue that some of its queues refuse. The other queues get the message,
+// overflow applies an enqueue that some of its target queues refuse. The other queues get the message,
 // unless the enqueue has a producer's sequence.
 func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Effects) {
 	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})

@@ -15,7 +15,7 @@ type modelProducer struct {
 	sequences map[uint64]bool
 }
 
-// modelProducers is the limit on producers. It is low so that some are forgotten.
+// modelProducers is the limit on producers. It is low so that some producers are forgotten.
 const modelProducers = 3
 
 func (p *modelProducer) highest() (highest uint64) {
@@ -129,7 +129,7 @@ func (w *model) compareProducers(fail func(string, ...any), m *Machine) {
 		want = append(want, p.name+" of "+p.user)
 	}
 	if !slices.Equal(got, want) {
-		fail("producers %v, want %v", got, want)
+		fail("the machine has the producers %v, want %v", got, want)
 	}
 	p := m.producers.oldest
 	for _, model := range w.producers {

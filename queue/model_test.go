@@ -345,8 +345,8 @@ func sortedRanges(ranges []entry.Range) []entry.Range {
 	return ranges
 }
 
-// print normalizes and formats effects for comparison. Released may be in any order. A queue that
-// is recreated with the same id, which happens only in this test, may be listed twice.
+// print normalizes and formats effects for comparison. The list Released may be in any order. Other
+// lists may contain a queue twice if it is recreated with the same id, which happens only in this test.
 func (fx *Effects) print() string {
 	released := slices.Sorted(slices.Values(fx.Released))
 	once := func(queues []entry.QueueID) (named []entry.QueueID) {
@@ -444,7 +444,7 @@ func (q *queueState) check(fail func(string, ...any)) {
 	sum := uint64(0)
 	q.messages.each(0, func(id uint64, r record) bool {
 		if _, ok := q.bodySizeIn(id); ok != q.settings.LimitsBytes {
-			fail("queue %d: message %d has a body size: %v, want one exactly if the queue has a byte limit", q.id, id, ok)
+			fail("queue %d: for message %d, \"has a body size\" is %v, want true if and only if the queue has a byte limit", q.id, id, ok)
 		}
 		sum += uint64(q.bodySizeOf(id))
 		return true

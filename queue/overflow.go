@@ -9,15 +9,15 @@ import (
 // Overflow selects how a queue handles messages beyond its length limit (x-overflow).
 type Overflow uint8
 
-// The overflow modes. Only ready messages count.
+// The overflow modes. Only ready messages count towards a length limit.
 const (
 	DropHead         Overflow = iota // the oldest messages leave the queue
 	RejectPublish                    // new messages are refused
 	RejectPublishDLX                 // new messages are refused, and dead-lettered
 )
 
-// droppedCount is the delivery count that marks a message as dropped, never to be delivered. A Drop
-// sets it, and so does an enqueue to a full queue with RejectPublishDLX.
+// droppedCount is the delivery count that marks a message as dropped: no leader may deliver it. The op
+// Drop sets this count, and so does an enqueue to a full queue with RejectPublishDLX.
 const droppedCount = maxDeliveries
 
 // limited reports whether the length of the queue is limited.
@@ -29,7 +29,7 @@ func (s *Settings) Refuses() bool { return s.limited() && s.Overflow != DropHead
 // dropsHead reports whether the oldest messages leave the queue when it is too long.
 func (s *Settings) dropsHead() bool { return s.limited() && s.Overflow == DropHead }
 
-// dropsMessages reports whether the queue may have dropped messages.
+// dropsMessages reports whether the queue may contain messages that are marked as dropped.
 func (s *Settings) dropsMessages() bool { return s.limited() && s.Overflow != RejectPublish }
 
 // exceededBy reports whether this many ready messages or bytes exceed the queue's limits.
@@ -96,8 +96,9 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 // full reports whether the queue refuses a message with a body of that size. The rule is the same
 // as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
-// Consumers may have had spare capacity when the leader built the batch. That many ready messages
-// are about to be delivered, so they don't count. They are assumed to be of average size.
+// Consumers may have had spare capacity when the leader built the batch. As many ready messages as
+// fit into that capacity are about to be delivered, so they don't count. They are assumed to be of
+// average size.
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	if q.capacity > 0 && ready.messages < q.capacity {
@@ -131,9 +132,9 @@ func (m *Machine) requeue(q *queueState, r entry.Range) {
 // AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
 // queue until their Settle. Ids that are gone are ignored.
 //
-// It is used for messages that DropHead removes and that will be dead-lettered. Only the leader
-// knows these messages, and a later leader might have room for them after their dead letters were
-// published.
+// The op is used for messages that DropHead removes and that will be dead-lettered. Without the op,
+// only the current leader would know that they were removed. A later leader might have room for them,
+// and deliver them after their dead letters were published.
 func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Drop, q), ranges)
 }
@@ -155,7 +156,7 @@ func (m *Machine) refuse(ordinal int, op *Op, fx *Effects) {
 	}
 }
 
-// refuses reports whether one of the queues of an enqueue refuses it.
+// refuses reports whether any target queue of an enqueue refuses the message.
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
 		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() && q.full(m.enqueuedBodySize(op)) {
@@ -171,8 +172,8 @@ func (m *Machine) enqueuedBodySize(op *Op) uint32 {
 }
 
 // AppendReportUnacked appends the change in a queue's unacked messages and body bytes since the
-// leader's last report. capacity is how many more messages the consumers could receive. Queues that
-// refuse publishes need these numbers to count their ready messages.
+// leader's last report. The argument "capacity" is how many more messages the consumers could receive.
+// Queues that refuse publishes need these numbers to count their ready messages.
 func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)

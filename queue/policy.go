@@ -21,7 +21,7 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
-// Configured returns the settings that result from applying a Configure with next to s.
+// Configured returns the settings that result when a Configure with the settings "next" is applied to s.
 func (s Settings) Configured(next Settings) Settings {
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	return next
@@ -55,7 +55,7 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	return nil
 }
 
-// keepExpiries stores each message's current expiry time, so that a new TTL does not affect it.
+// keepExpiries stores each message's current expiry time, so that a new TTL does not change that time.
 func (m *Machine) keepExpiries(q *queueState) {
 	q.messages.each(0, func(id uint64, r record) bool {
 		if q.expirations == nil {
@@ -73,11 +73,11 @@ func (m *Machine) keepExpiries(q *queueState) {
 	})
 }
 
-// configured updates the dispatcher after a queue's settings have changed.
+// The method "configured" updates the dispatcher after a queue's settings have changed.
 func (d *Dispatcher) configured(q entry.QueueID) {
 	dq := d.open(q)
 	if dq == nil {
-		return // It was deleted in the same entry.
+		return // The queue was deleted in the same entry.
 	}
 	dq.unackedSizes.deleteRange(0, math.MaxUint64, func(uint64, uint32) {})
 	dq.unackedBytes = 0

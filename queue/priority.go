@@ -107,8 +107,8 @@ func (i *Info) Published() uint64 {
 	return n
 }
 
-// purgeable returns the arguments for purging all messages: the highest id, and the unused ranges
-// below it, which are spared for future messages.
+// purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused
+// ids below it. The purge must spare those ranges, because future messages will get ids from them.
 func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	upto = q.Last
 	for i := range q.lower {
@@ -121,14 +121,14 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 // dispatchLevel is one priority of a dispatchQueue.
 type dispatchLevel struct {
 	ids           *Level
-	base          uint64 // the id before the first
+	base          uint64 // the id just before the level's first id
 	cursor        uint64 // ids at or above it were never assigned
 	delivered     uint64 // the highest id that was delivered
 	redeliverUpTo uint64 // ids up to it are redelivered: see Dispatcher.Recovered
 
 	reserved uint64 // the high-water mark, including proposed Reserves
 	margin   uint64 // how far the mark should run ahead of deliveries
-	grownAt  uint64 // the value of reserved when margin last grew
+	grownAt  uint64 // the value of the field "reserved" when the margin last grew
 	low      bool   // in Dispatcher.lowLevels
 
 	checked uint64 // for expiry: ids up to it existed at the last Removable
@@ -184,7 +184,7 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 			if id > dq.owners.maxKey() {
 				return id, r, true
 			}
-			if _, owned := dq.owners.get(id); !owned { // RestoreUnacked gives owners ahead of the cursor.
+			if _, owned := dq.owners.get(id); !owned { // RestoreUnacked may give owners to messages ahead of the cursor.
 				return id, r, true
 			}
 			l.cursor = id + 1

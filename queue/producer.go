@@ -28,7 +28,7 @@ type producers struct {
 	oldest, newest     *producer // a list in the order of their last publishes
 	bytes              int
 	maxCount, maxBytes int       // the bounds
-	last               *producer // looked up last
+	last               *producer // the producer that was looked up last
 	epoch              uint64    // raised by each snapshot: see producer.epoch
 }
 
@@ -47,8 +47,8 @@ func newProducers() producers {
 	return producers{byKey: make(map[string]*producer), maxCount: maxProducers, maxBytes: maxProducerBytes}
 }
 
-// splitProducer splits a producer's key: vhost, name and, if it has one, user, as
-// AppendProducerSequence encodes them.
+// splitProducer splits a producer's key into vhost, name and user, as AppendProducerSequence encodes
+// them. The user is optional.
 func splitProducer(key []byte) (vhost, producer, user []byte) {
 	r := varint.NewReader(key)
 	vhost, producer = r.Bytes(), r.Bytes()
@@ -71,7 +71,7 @@ func (ps *producers) find(key []byte) *producer {
 	return p
 }
 
-// remember records that a publish was enqueued. REQUIRES: its sequence is new and not below
+// remember records that a publish was enqueued. REQUIRES: the publish's sequence is new and not below
 // the window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
@@ -126,7 +126,7 @@ func (ps *producers) forget(p *producer) {
 	ps.last = nil
 }
 
-// count updates the bytes after a producer has changed.
+// count updates ps.bytes after a producer has changed.
 func (ps *producers) count(p *producer) {
 	size := producerBytes + len(p.key) + 8*len(p.window.words)
 	ps.bytes += size - p.countedSize
@@ -174,10 +174,10 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already enqueued
-// the sequence, or whose window has passed it. It checks the publish's own producer, then the
-// userless producer of the same name from release 0.1.0. The latter gets no new sequences, so it is
-// forgotten a day after the upgrade.
+// findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already
+// enqueued the sequence, or whose window has moved past the sequence. It first checks the publish's own
+// producer. Then it checks the producer of the same name that release 0.1.0 recorded without a user.
+// That producer gets no new sequences, so it is forgotten a day after the upgrade.
 func (ps *producers) findEnqueued(op *Op) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence) {
 		return p
@@ -195,8 +195,9 @@ func (p *producer) wasEnqueued(sequence uint64) bool {
 }
 
 // repeatResults reproduces the results of a submission that was already applied, because the
-// gateway never received them. Only refused publishes are reported again. A refusal does not
-// promise that the message is in no queue, so two results may be stricter than the first time:
+// gateway never received them. Only refused publishes are reported again. A refusal does not promise
+// that the message is in no queue. So in two cases a publish may now be refused although it was
+// accepted the first time:
 //
 //   - A publish whose sequence is too low by now is TooOld.
 //   - A publish that may have hit a full queue is Full if its result has been forgotten.
@@ -211,7 +212,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				if p.window.below(m.op.Sequence) {
 					p.refuse(ordinal, &m.op, fx)
 				}
-				continue // Unless it is too old, the publish was enqueued: at the first attempt, or later in another session.
+				continue // Unless it is too old, the publish was enqueued, either at the first attempt or later in another session.
 			}
 		}
 		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {

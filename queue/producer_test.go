@@ -66,7 +66,7 @@ func (p *producerTest) expect(first, second uint64, dropped int) {
 	a, _ := p.m.Queue(1)
 	b, _ := p.m.Queue(2)
 	if a.Messages != first || b.Messages != second || p.fx.Duplicates != dropped {
-		p.Errorf("the queues have %d and %d messages, with %d duplicates; want %d, %d and %d", a.Messages, b.Messages, p.fx.Duplicates, first, second, dropped)
+		p.Errorf("the queues have %d and %d messages, with %d duplicates; want %d and %d messages, with %d duplicates", a.Messages, b.Messages, p.fx.Duplicates, first, second, dropped)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestProducersOfTwoVhostsAreDistinct(t *testing.T) {
 	}
 }
 
-// publishAs returns the enqueue ops of a user's producer, for the first queue.
+// publishAs returns enqueue ops for queue 1, from a producer that belongs to the given user.
 func publishAs(user, producer string, sequences ...uint64) (ops []byte) {
 	for _, sequence := range sequences {
 		ops = append(AppendEnqueue(AppendProducerSequence(ops, "/", user, []byte(producer), sequence), []entry.QueueID{1}, 1), '!')

@@ -21,7 +21,8 @@ func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
 	return append(dst, p.tail...)
 }
 
-// EachPublish calls fn for each op. All ops must be enqueues. The PublishOp aliases ops.
+// EachPublish calls fn for each op. All ops must be enqueues. The PublishOp shares memory with the
+// argument "ops".
 func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	var op Op
 	b := batchOfOps(ops)

@@ -28,8 +28,9 @@ func (c Cause) String() string {
 }
 
 // Removable calls fn, by queue and cause, with the messages that must be removed without a
-// consumer's ack. They are settling from then on. The caller dead-letters them if the queue is
-// configured to, and proposes their Settle. fn may keep the ranges, which are unordered.
+// consumer's ack. From then on these messages are in the state "settling". The caller dead-letters
+// them if the queue has a dead-letter exchange, and proposes their Settle. fn may keep the ranges,
+// which are unordered.
 //
 // Call it after each dispatch, and periodically while idle, since messages expire. A new leader
 // must first restore all unacked messages with RestoreUnacked. O(1) if there is nothing to remove.
@@ -63,8 +64,8 @@ func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	dq.removable[why] = entry.AppendID(dq.removable[why], entry.MessageID(id))
 }
 
-// removalCause reports whether every leader must remove a message, and why: it was dropped, or
-// requeued too often.
+// removalCause reports whether every leader must remove a message, and why. The message was either
+// dropped, or requeued too often.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
@@ -119,7 +120,7 @@ func (d *Dispatcher) openInherited() {
 func (d *Dispatcher) removeInherited() {
 	for _, dq := range d.inherited {
 		if d.queues[dq.state.id] != dq {
-			continue // It was deleted.
+			continue // The queue was deleted.
 		}
 		d.removeByCount(dq, entry.Range{First: 0, Last: math.MaxUint64})
 		if dq.state.expires() {

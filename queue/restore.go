@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// Restore reads a checkpoint, up to the end of r. Invalid input returns an error that wraps
-// ErrMalformed, and uses memory of at most a few times its size.
+// Restore reads a checkpoint, up to the end of r. For invalid input it returns an error that wraps
+// ErrMalformed, and uses at most a few times as much memory as the size of that input.
 func Restore(r io.Reader) (*Machine, error) {
 	in := &blockReader{source: bufio.NewReaderSize(r, checkpointBuffer)}
 	m := NewMachine()
@@ -88,7 +88,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 
 	count := in.uvarint()
 	var message, index uint64 // id and entry index of the previous message
-	var run uint32            // messages in that entry that are not retained yet
+	var run uint32            // messages in that entry that m.retain has not counted yet
 	for range count {
 		r := in.next()
 		next, at := message+r.Uvarint(), q.indexAfter(index, r.Uvarint())
@@ -163,7 +163,7 @@ func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 	q.capacity = in.atMost(math.MaxUint32)
 }
 
-// restore reads the refusals of a session whose last submission was seq.
+// restore reads the refusals of a session whose last submission has the sequence seq.
 func (r *refusals) restore(in *blockReader, seq uint64) {
 	r.floor = in.uvarint()
 	n := in.uvarint()
@@ -201,7 +201,7 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 	}
 }
 
-// restore reads what append wrote.
+// restore decodes the data that the method "append" wrote.
 func (w *dedupWindow) restore(in *blockReader) {
 	w.highest = in.uvarint()
 	w.first = w.highest - in.uvarint()
@@ -231,7 +231,7 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
 // readTable decodes the output of tableImage.append into an empty table. It rejects keys for which
-// known returns false.
+// the function "known" returns false.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)
@@ -254,13 +254,13 @@ const maxField = maxSettings + binary.MaxVarintLen64
 // whole.
 type blockReader struct {
 	fields  varint.Reader // decodes the current block
-	source  *bufio.Reader // nil once fields has the last block
+	source  *bufio.Reader // nil once the decoder "fields" has the last block
 	start   int64         // offset of the current block in the stream
 	readErr error
 }
 
-// next returns the decoder with at least maxField unread bytes, unless the stream ends sooner. The
-// slices that it returns are valid until the next call.
+// next returns the decoder, and ensures that it has at least maxField unread bytes unless the stream
+// ends sooner. Slices that the decoder returns are valid until this method is called again.
 func (in *blockReader) next() *varint.Reader {
 	if in.source != nil && in.fields.Len() < maxField && !in.failed() {
 		used, _ := in.source.Discard(in.fields.Offset()) // These bytes are buffered.

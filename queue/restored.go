@@ -44,8 +44,8 @@ func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered {
-			// Messages arrive in id order, and delivered messages have the lowest ids. So this marks only
-			// the messages that the backup marks, unless the queue was not empty.
+			// Messages arrive in id order, and delivered messages have the lowest ids. So if the queue was
+			// empty, this marks exactly the messages that the backup marks as redelivered.
 			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // script runs testdata/*.txt. Each directive is one broker action on a machine and its dispatcher.
-// Proposals stay pending until `commit` applies all of them, or the first few. They form one entry,
-// with one submission per proposal.
+// Proposals stay pending until the directive `commit` applies all of them, or the first few. The
+// applied proposals form one entry, with one submission per proposal.
 type script struct {
 	m        *Machine
 	d        *Dispatcher
@@ -104,7 +104,7 @@ func (a args) id(text string) entry.MessageID {
 	return entry.MessageID(baseOf(r) + n)
 }
 
-// named formats an id as rank:number, omitting rank 0.
+// The function "named" formats an id as rank:number, omitting rank 0.
 func named(id entry.MessageID) string {
 	if rank := int(id >> rankShift); rank > 0 {
 		return fmt.Sprintf("%d:%d", rank, uint64(id)-baseOf(rank))

@@ -10,8 +10,8 @@ import (
 )
 
 // Settings is the configuration of a queue in the machine. The encoding is a list of
-// tagged fields; empty fields are not written. A version that doesn't know a tag keeps the
-// field and passes it on, so brokers of two versions keep equal states.
+// tagged fields; empty fields are not written. A release that doesn't know a tag keeps the
+// field and passes it on, so brokers of two releases keep equal states.
 type Settings struct {
 	Vhost     string // for diagnostics
 	Name      string // for diagnostics
@@ -41,7 +41,7 @@ type Settings struct {
 // maxSettings is the most bytes that a queue's settings may take.
 const maxSettings = 16 << 10
 
-// Tags of the fields. Never reuse one.
+// These constants are the tags of the fields. Never reuse a tag. (v) marks a value that is a varint.
 const (
 	tagVhost         = 1
 	tagName          = 2

@@ -9,8 +9,8 @@ import (
 )
 
 // Settle records that a channel acked messages, or rejected them without a dead letter. It returns
-// how many of them the channel held. Their prefetch is freed at once. The caller proposes a Settle,
-// and the messages are settling until it is applied.
+// how many of them the channel held. They stop counting towards the prefetch at once. The caller
+// proposes a Settle op, and the messages are in the state "settling" until that op is applied.
 func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, settling, func(uint64) { n++ })
 	return n
@@ -23,14 +23,14 @@ func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range
 }
 
 // RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller
-// proposes their Requeue. REQUIRES: they have not been delivered again since.
+// proposes their Requeue. REQUIRES: the messages have not been delivered to a consumer again.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.requeueSettling(ranges)
 	}
 }
 
-// requeueSettling changes the settling messages in ranges to requeuing.
+// requeueSettling changes the state of the messages in the ranges from "settling" to "requeuing".
 func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(_ uint64, owner *uint32) bool {
@@ -50,8 +50,8 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return held
 }
 
-// takeFrom finds the messages in ranges that a channel holds, marks them as settling or requeuing
-// (to), and calls taken for each.
+// takeFrom finds the messages in the ranges that a channel holds. It gives each the state in the
+// argument "to" (settling or requeuing), and calls the function "taken" for each.
 func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, taken func(id uint64)) {
 	dq := d.find(q)
 	if dq == nil {
@@ -72,9 +72,9 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 	}
 }
 
-// Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops
-// will be applied, so it marks the ready and requeuing messages that they settle as settling.
-// Delivered messages keep their owner until the ops are applied.
+// Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops will
+// be applied. So if they settle a message that is ready or requeuing, Resubmitted marks that message
+// as settling. Delivered messages keep their owner until the ops are applied.
 //
 // REQUIRES: the ops were not applied before. Otherwise a message that was requeued since would
 // stay settling forever. O(ops + messages settled).
@@ -118,8 +118,8 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 //   - Consumers of deleted queues are detached and returned, so that the caller can notify their
 //     clients. They are ordered by queue as in fx, then by id. The slice is reused.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
-	// The order of the three lists doesn't matter: a removed message leaves both owners
-	// and requeued, and only a message with an owner can become requeued.
+	// The order of the next three loops doesn't matter: a removed message leaves both dq.owners and
+	// dq.requeued, and only a message with an owner can become requeued.
 	for _, c := range fx.Requeued {
 		if dq := d.find(c.Queue); dq != nil {
 			d.makeReady(dq, c.Ranges)
@@ -174,16 +174,16 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady makes the requeuing messages of an applied Requeue ready. The Requeue may be stale:
-// proposed to an earlier leader, or for a broker that has since been declared lost. A message that
-// has a new owner by now stays with that owner.
+// makeReady handles an applied Requeue: it makes the op's requeuing messages ready. The Requeue may be
+// stale, because it was proposed to an earlier leader, or for a broker that has since been declared
+// lost. A message that has a new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type given struct {
 		id    uint64
 		owner uint32
 	}
 	var kept []given
-	d.noteUnackedChange(dq) // The machine no longer counts them as unacked, even with a new owner.
+	d.noteUnackedChange(dq) // The machine no longer counts these messages as unacked, even if they have a new owner.
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 			if owner != requeuing {
@@ -218,8 +218,8 @@ func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range) {
 }
 
 // releaseOwner updates the counts of a consumer whose message is gone. Usually the message was
-// settling and has no consumer. It still has one if it was removed by a purge, or by an op
-// submitted to an earlier leader.
+// settling and has no consumer. The message still has a consumer if it was removed by a purge, or by
+// an op submitted to an earlier leader.
 func (d *Dispatcher) releaseOwner(owner uint32) {
 	if owner >= firstSlot {
 		d.removeUnacked(d.slots[owner-firstSlot])
@@ -291,7 +291,8 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	return changes
 }
 
-// requeueClosing marks as requeuing the n messages of a queue that closing channels hold.
+// requeueClosing finds the n messages of a queue that are held by closing channels, and marks them
+// as requeuing.
 func (d *Dispatcher) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
 	dq.owners.update(0, math.MaxUint64, func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot {
