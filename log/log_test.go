@@ -21,22 +21,22 @@ func writeNothing(io.Writer) error { return nil }
 func TestANewLogIsEmpty(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	if _, _, ok := l.Bounds(1); ok || len(l.Groups()) != 0 || l.Floor(1) != at(0, 0) {
-		t.Fatal("a new log knows a group")
+		t.Fatal("a new log reports a group, want none")
 	}
 	if _, ok := l.HardState(1); ok {
-		t.Fatal("a new log has a hard state")
+		t.Fatal("a new log has a hard state, want none")
 	}
 	if _, err := l.Read(1, 1, nil); !errors.Is(err, ErrNotFound) {
-		t.Fatal(err)
+		t.Fatalf("Read = %v, want ErrNotFound", err)
 	}
 	if _, err := l.Term(1, 1); !errors.Is(err, ErrNotFound) {
-		t.Fatal(err)
+		t.Fatalf("Term = %v, want ErrNotFound", err)
 	}
 	if err := l.ReadRange(1, 1, 2, nil); !errors.Is(err, ErrNotFound) {
-		t.Fatal(err)
+		t.Fatalf("ReadRange = %v, want ErrNotFound", err)
 	}
 	if _, _, err := l.OpenCheckpoint(1); !errors.Is(err, ErrNoCheckpoint) {
-		t.Fatal(err)
+		t.Fatalf("OpenCheckpoint = %v, want ErrNoCheckpoint", err)
 	}
 	l.Release(1, 1)
 	l.ReleaseExcept(1, func(uint64) bool { return true })
@@ -45,7 +45,7 @@ func TestANewLogIsEmpty(t *testing.T) {
 func TestOptionsAreChecked(t *testing.T) {
 	for _, o := range []Options{{SegmentBytes: 1}, {SegmentBytes: 1 << 30}, {Fsync: 9}, {SlackBytes: -1}} {
 		if _, err := Open(t.TempDir(), o); err == nil {
-			t.Errorf("%+v was accepted", o)
+			t.Errorf("Open accepted the options %+v, want an error", o)
 		}
 	}
 }
@@ -54,13 +54,13 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	if _, err := Open(dir, Options{}); !errors.Is(err, ErrLocked) {
-		t.Fatal(err)
+		t.Fatalf("a second Open = %v, want ErrLocked", err)
 	}
 	if _, err := Verify(dir); !errors.Is(err, ErrLocked) {
-		t.Fatal(err)
+		t.Fatalf("Verify = %v, want ErrLocked", err)
 	}
 	if err := Inspect(dir, nil); !errors.Is(err, ErrLocked) {
-		t.Fatal(err)
+		t.Fatalf("Inspect = %v, want ErrLocked", err)
 	}
 	mustClose(t, l)
 	mustOpen(t, dir, Options{})
@@ -105,7 +105,7 @@ func TestAConflictDiscardsLaterEntries(t *testing.T) {
 		wantEntry(t, l, 1, 1, 3, 30)
 		wantEntry(t, l, 1, 3, 4, 30)
 		if _, err := l.Read(1, 6, nil); !errors.Is(err, ErrNotFound) {
-			t.Fatal(err)
+			t.Fatalf("Read of a discarded entry = %v, want ErrNotFound", err)
 		}
 		for i, want := range map[uint64]uint64{0: 0, 3: 1, 4: 3, 5: 3} {
 			if term, err := l.Term(1, i); err != nil || term != want {
@@ -113,7 +113,7 @@ func TestAConflictDiscardsLaterEntries(t *testing.T) {
 			}
 		}
 		if _, err := l.Term(1, 6); !errors.Is(err, ErrNotFound) {
-			t.Fatal(err)
+			t.Fatalf("Term of a discarded entry = %v, want ErrNotFound", err)
 		}
 		mustClose(t, l)
 		l = mustOpen(t, dir, Options{})
@@ -165,7 +165,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 	}
 	// The compactor runs concurrently, and may lag by a batch and a segment.
 	if limit := 2*live + limitOf(o); largest > limit {
-		t.Errorf("disk grew to %d bytes with at most %d live, want at most %d", largest, live, limit)
+		t.Errorf("disk usage grew to %d bytes with at most %d live bytes, want at most %d bytes on disk", largest, live, limit)
 	}
 	for range 2 {
 		wantEntry(t, l, 1, 1, 1, 500)
@@ -176,7 +176,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 		}
 		s := l.Stats()
 		if s.DiskBytes > 2*s.LiveBytes+limitOf(o) {
-			t.Fatalf("disk usage is above its bound: %+v", s)
+			t.Fatalf("the stats are %+v, want DiskBytes of at most 2*LiveBytes plus the slack and four segments", s)
 		}
 		mustClose(t, l)
 		l = mustOpen(t, dir, o)
@@ -204,7 +204,7 @@ func TestReleaseExceptKeepsEntriesAboveTheFloor(t *testing.T) {
 	wantEntry(t, l, 1, 1, 260, 30) // A released entry above the floor stays readable.
 	mustCheckpoint(t, l, 1, 1, 270, "later")
 	if _, err := l.Read(1, 260, nil); !errors.Is(err, ErrNotFound) {
-		t.Fatal(err)
+		t.Fatalf("Read of a released entry below the floor = %v, want ErrNotFound", err)
 	}
 	if n := l.Stats().Entries; n != 300-250+25-1 {
 		t.Fatalf("the log has %d entries, want 74", n)
@@ -216,7 +216,7 @@ func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 	const n = 3000
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
-	var low sync.Map // group → index from which entries are kept
+	var low sync.Map // maps a group to the index from which its entries are kept
 	for g := range entry.GroupID(3) {
 		low.Store(g, uint64(1))
 		wg.Add(1)
@@ -243,7 +243,7 @@ func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 						t.Errorf("Read returned different bytes than were appended")
 					}
 				} else if now, _ := low.Load(g); !errors.Is(err, ErrNotFound) || i >= now.(uint64) {
-					t.Errorf("reading live entry %d/%d: %v", g, i, err)
+					t.Errorf("group %d: reading live entry %d: %v", g, i, err)
 				}
 				err = l.ReadRange(g, i, last.Index, func(e Entry) error {
 					if !bytes.Equal(e.Payload, body(g, 1, e.Index, 100)) {
@@ -252,7 +252,7 @@ func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 					return nil
 				})
 				if now, _ := low.Load(g); err != nil && (!errors.Is(err, ErrNotFound) || i >= now.(uint64)) {
-					t.Errorf("reading the range from live entry %d/%d: %v", g, i, err)
+					t.Errorf("group %d: reading the range from live entry %d: %v", g, i, err)
 				}
 			}
 		}()
@@ -360,7 +360,7 @@ func TestInspectListsEveryRecord(t *testing.T) {
 		t.Fatalf("Inspect lists %q, %v, want %q", got, err, want)
 	}
 	if err := Inspect(dir, func(RecordInfo) error { return io.ErrShortBuffer }); !errors.Is(err, io.ErrShortBuffer) {
-		t.Fatal(err)
+		t.Fatalf("Inspect = %v, want the callback's error io.ErrShortBuffer", err)
 	}
 	report, err := Verify(dir)
 	if err != nil || report.Records != 4 || report.Incarnation != l.Incarnation() || len(report.Damaged) > 0 {

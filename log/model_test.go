@@ -32,8 +32,8 @@ type modelGroup struct {
 	life     *life
 }
 
-// life records every entry written to a group since it was last forgotten. The player's goroutine
-// changes it.
+// life records every entry written to a group since the last Log.Forget of that group. The goroutine
+// of the type "player" changes it.
 type life struct {
 	ordinal int // how many times the group was forgotten before
 	written map[uint64][]modelEntry
@@ -136,7 +136,7 @@ func (g *modelGroup) refill(i uint64, e modelEntry) {
 	}
 }
 
-// raise raises the floor and drops the refilled entries below it.
+// raise raises the group's floor, and drops the refilled entries up to the new floor.
 func (g *modelGroup) raise(at entry.Position) {
 	g.floor = at
 	maps.DeleteFunc(g.refilled, func(i uint64, _ modelEntry) bool { return i <= at.Index })
@@ -172,8 +172,8 @@ func (w *model) clone() *model {
 	return c
 }
 
-// differs describes how a log differs from the model, or returns "". Commits are advisory: only
-// term and vote count.
+// differs describes how a log differs from the model, or returns "". The commit index is only a
+// hint, so of the hard state only term and vote must match.
 func (w *model) differs(l *Log) string {
 	for id, g := range w.groups {
 		_, last, ok := l.Bounds(id)
@@ -199,7 +199,7 @@ func (w *model) differs(l *Log) string {
 				return fmt.Sprintf("group %d: entry %d: error %v, payload starts with %x, want term %d; payload has %d bytes, want %d (floor %v, last index %d, released %v)", id, i, err, b[:min(16, len(b))], e.term, len(b), e.size, floor, last.Index, g.released[i])
 			}
 			if term, err := l.Term(id, i); i >= floor.Index && (err != nil || term != e.term) {
-				return fmt.Sprintf("group %d: term of %d is %d, want %d: %v", id, i, term, e.term, err)
+				return fmt.Sprintf("group %d: entry %d has term %d, want %d: %v", id, i, term, e.term, err)
 			}
 		}
 		for i, e := range g.refilled {
@@ -216,7 +216,7 @@ func (w *model) differs(l *Log) string {
 		i := floor.Index
 		err := l.ReadRange(id, i+1, last.Index, func(e Entry) error {
 			if i++; e.Index != i || e.Term != g.entries[i].term || !bytes.Equal(e.Payload, body(id, e.Term, i, len(e.Payload))) {
-				return fmt.Errorf("entry %d differs from the model: got %d/%d", i, e.Term, e.Index)
+				return fmt.Errorf("entry %d differs from the model: got term %d, index %d", i, e.Term, e.Index)
 			}
 			return nil
 		})
@@ -227,7 +227,8 @@ func (w *model) differs(l *Log) string {
 	return ""
 }
 
-// differs describes an entry that the log has kept from an earlier life, or returns "".
+// differs describes an entry that the log has kept from before the group was forgotten. It returns ""
+// if there is no such entry.
 func (f *life) differs(l *Log, id entry.GroupID) string {
 	for i := uint64(1); i <= f.top && f.ordinal > 0; i++ {
 		b, err := l.Read(id, i, nil)
@@ -249,8 +250,8 @@ type player struct {
 	files  *disk
 	o      Options
 
-	// done is the model as of the last finished append, and pending holds the writes in flight after
-	// it. files.mu guards both fields, since the crash hook reads them.
+	// done is the model as of the last finished append. The field "pending" holds the later writes,
+	// which are in flight. files.mu guards both fields, since the crash hook reads them.
 	done    *model
 	pending []write
 	states  map[string]string // expected checkpoint contents, keyed by group/index
@@ -322,7 +323,7 @@ func (p *player) append() {
 	}
 }
 
-// expect marks writes as in flight until done is called.
+// expect marks writes as in flight until the returned function "done" is called.
 func (p *player) expect(writes []write) (done func(error), ready <-chan struct{}) {
 	p.locked(func() {
 		p.pending = append(p.pending, writes...)
@@ -462,7 +463,8 @@ func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 	}
 }
 
-// differsAfterOpen opens dir and compares its log with done plus some prefix of pending.
+// differsAfterOpen opens the log in dir. It compares the log with the model "done" plus some prefix
+// of the pending writes.
 func (p *player) differsAfterOpen(dir string, done *model, pending []write) string {
 	l, err := open(dir, p.o, fastFiles{})
 	if err != nil {

@@ -62,7 +62,7 @@ func (l *Log) initIncarnation() (err error) {
 		return err
 	}
 	if l.incarnation != 0 {
-		// The process that made the file may have ended before its name was durable.
+		// The process that created the file may have exited before the file's name was durable.
 		return l.files.syncDir(l.dir)
 	}
 	l.incarnation, err = makeIncarnation(l.files, l.dir)
@@ -104,8 +104,9 @@ func (l *Log) start(r *recovery) error {
 	return nil
 }
 
-// nextSequence returns the sequence of the next record, as tidwall/wal reports it after reading the
-// newest segment. This ensures that the log only appends to files that the library accepts.
+// nextSequence returns the sequence number of the next record, as tidwall/wal reports it after
+// reading the newest segment. Asking the library ensures that the log appends only to files that the
+// library accepts.
 //
 // REQUIRES: the newest segment has no torn tail.
 func nextSequence(dir string) (uint64, error) {
@@ -117,7 +118,7 @@ func nextSequence(dir string) (uint64, error) {
 	return last + 1, errors.Join(err, segments.Close())
 }
 
-// listSegments returns the sequences that name the segment files of a directory, in
+// listSegments returns the sequence numbers in the names of a directory's segment files, in
 // ascending order. It ignores files with other names.
 func listSegments(dir string) ([]uint64, error) {
 	names, err := os.ReadDir(dir)
@@ -137,8 +138,8 @@ func listSegments(dir string) ([]uint64, error) {
 	return firsts, nil
 }
 
-// checkComplete checks that no group's log has a gap, and that none ends before its
-// commit.
+// checkComplete checks that no group's log has a gap, and that no group's log ends before its
+// commit index.
 func checkComplete(c *catalog) error {
 	for _, g := range c.sorted() {
 		for i := g.floor.Index + 1; i <= g.last; i++ {

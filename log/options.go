@@ -66,8 +66,8 @@ type Options struct {
 	Fsync Policy
 	// FsyncInterval is the interval of the policy Interval. Default 100 ms.
 	FsyncInterval time.Duration
-	// SlackBytes is the constant in "disk <= 2 × live + constant". In addition, up to two files
-	// of dropped segments are kept for reuse as new segments. Default 64 MiB.
+	// SlackBytes is the disk space that the log may use beyond twice the size of its live entries. In
+	// addition, up to two files of dropped segments are kept for reuse as new segments. Default 64 MiB.
 	SlackBytes int64
 	// QueueBytes and QueueAppends bound the pending appends. Append blocks above either limit.
 	// Defaults 64 MiB and 4096.

@@ -1,7 +1,7 @@
 package log
 
 // Preallocation. An fsync after a write that grew the file also waits for the file system's
-// journal, which all writers on the disk share. That takes up to twice as long. So records
+// journal, which all writers on the disk share. Such an fsync takes up to twice as long. So records
 // overwrite bytes that the file already has:
 //   - A new segment reuses the file of a dropped one (spares.go).
 //   - After a small batch the writer appends zeros for the next batches. Zeroing a whole segment at
@@ -12,9 +12,9 @@ package log
 // which Open cuts off.
 
 const (
-	// preallocateBytes is how many zeros are written after a batch of up to
-	// maxPreallocateBatch bytes. For a larger batch the journal costs less than writing
-	// everything twice.
+	// preallocateBytes is how many zeros are written after a batch of up to maxPreallocateBatch
+	// bytes. For a larger batch, waiting for the journal costs less than writing every byte twice,
+	// first as a zero and then as data.
 	preallocateBytes    = 512 << 10
 	maxPreallocateBatch = 64 << 10
 	// zeroPage is how many zeros one call writes. The kernel may cache the bytes of one call as a

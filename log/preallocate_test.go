@@ -18,7 +18,7 @@ func spareFiles(t testing.TB, dir string) []string {
 	return paths
 }
 
-// passThrough appends entries from first on, 300 bytes each, releases each, and
+// passThrough appends the entries from first to last, of 300 bytes each. It releases each entry and
 // raises the floor, so that segments are dropped.
 func passThrough(t testing.TB, l *Log, first, last uint64) {
 	t.Helper()
@@ -131,8 +131,9 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 	}
 }
 
-// The power fails after a segment has begun in a spare file, but before the rename is durable. The
-// spare reappears. It holds old records of the same segment that the next process creates again.
+// The power fails after a segment has begun in a spare file, but before the file's rename is durable.
+// So the file reappears under its spare name. It holds old records of the same segment that the next
+// process creates again.
 func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))
@@ -215,7 +216,7 @@ func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
 			return
 		}
 		begun++
-		l.compactor.saveIndexes() // A busy compactor could do this at any time.
+		l.compactor.saveIndexes() // A busy compactor could save the indexes at any time.
 		segments := segmentFiles(t, dir)
 		sealed := filepath.Base(segments[len(segments)-2])
 		if _, err := os.Stat(filepath.Join(dir, indexesName, sealed)); err == nil {

@@ -11,12 +11,12 @@ import (
 const (
 	// readAhead is how much ReadRange reads at once, and the size of its buffer.
 	readAhead = 512 << 10
-	// rangePlaces is how many places ReadRange looks up while it holds the lock.
+	// rangePlaces is how many entry locations ReadRange looks up each time it holds the lock.
 	rangePlaces = 64
 )
 
-// located is an entry's place with its segment. It is valid until the segment is
-// dropped.
+// located is an entry's place (its location on disk) together with its segment. It is valid until
+// the segment is dropped.
 type located struct {
 	place
 	file *segment
@@ -60,7 +60,7 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 		if err != nil {
 			return Entry{}, err
 		}
-		// Reading the whole record into dst and moving the payload down is cheaper
+		// Reading the whole record into dst and moving the payload to the start of dst is cheaper
 		// than a second pread.
 		size := int(at.size)
 		dst = slices.Grow(dst[:0], size)[:size]
@@ -72,7 +72,7 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 		}
 		r, payload, err := verify(dst, id, index, at)
 		if err != nil && l.hasLeft(id, index, at) {
-			continue // The segment was dropped, and its file is being overwritten by a new one.
+			continue // The segment was dropped, and a new segment is overwriting its file.
 		} else if err != nil {
 			return Entry{}, err
 		}
@@ -80,7 +80,7 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 	}
 }
 
-// readAt fills b from a segment. A short read is damage.
+// readAt fills b from a segment. A short read is reported as damage.
 func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	n, err := l.open.readSome(s, b, offset)
 	if err == nil && n < len(b) {
@@ -89,8 +89,8 @@ func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	return err
 }
 
-// hasLeft reports whether an entry is no longer at the given place. If so, a read error there is
-// harmless: compaction drops a segment once it has copied the entries.
+// hasLeft reports whether an entry is no longer at the given place. If so, a read error at that place
+// is harmless, because compaction drops a segment only after it has copied the live entries.
 func (l *Log) hasLeft(id entry.GroupID, index uint64, from located) bool {
 	at, err := l.locate(id, index)
 	return err != nil || !at.same(from.place)
@@ -108,10 +108,10 @@ func verify(b []byte, id entry.GroupID, index uint64, at located) (record, []byt
 	return r, payload, nil
 }
 
-// ReadRange calls fn for each entry from first to last, both included, reading ahead in
-// large pieces. The payload is valid until fn returns. It stops at fn's first error and
-// returns it. For a missing entry it returns ErrNotFound. If an entry is overwritten
-// meanwhile, fn may get the old entry or the new one.
+// ReadRange calls fn for each entry from first to last, both included, reading ahead in large
+// pieces. The payload is valid until fn returns. ReadRange stops at fn's first error and returns
+// that error. For a missing entry it returns ErrNotFound. If an entry is overwritten meanwhile, fn
+// may get the old entry or the new one.
 func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) error) error {
 	w := l.window()
 	defer l.buffers.Put(w)

@@ -9,16 +9,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// kind is a record's kind. doc.go describes them.
+// kind is a record's kind. doc.go describes the kinds.
 type kind uint8
 
 const (
 	kindEntry     kind = 1 // a raft entry; discards the group's older entries from its index on
 	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
-	kindHardState kind = 3 // term and vote, commit as index; payload: 8 bytes vote
-	kindSynced    kind = 4 // all records before it were synced before it was written
-	kindFront     kind = 5 // index holds a sequence; all segments before that sequence are dropped
-	kindRefill    kind = 6 // an entry for a future checkpoint; joins the group once the floor reaches it
+	kindHardState kind = 3 // raft's hard state: the header holds term and commit index, the 8-byte payload the vote
+	kindSynced    kind = 4 // states that all earlier records were synced before this one was written
+	kindFront     kind = 5 // the index field holds a sequence number; all segments before it are dropped
+	kindRefill    kind = 6 // an entry for a future checkpoint; it joins the group once the floor reaches its index
 )
 
 func (k kind) String() string {
@@ -42,10 +42,10 @@ func (k kind) String() string {
 const (
 	headerSize = 4 + 1 + 4 + 8 + 8
 	voteSize   = 8
-	// maxRecord keeps a record's size within the 32 bits of a place.
+	// maxRecord keeps a record's size within the 32-bit size field of the type "place".
 	maxRecord = math.MaxUint32
-	// maxEntryKind is the highest Entry.Kind. It shares a byte with the record's kind.
-	// In records written before Entry.Kind existed, the entry kind is 0.
+	// maxEntryKind is the highest Entry.Kind. The entry's kind shares a byte with the record's kind.
+	// In records written before Entry.Kind existed, the entry's kind is 0.
 	maxEntryKind   = 0x0f
 	recordKindMask = 0x0f
 	entryKindShift = 4
@@ -53,10 +53,10 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// record is a record's header and place, without its payload.
+// record holds a record's header and location, without its payload.
 type record struct {
 	kind      kind
-	entryKind uint8 // Entry.Kind, which side indexes do not have
+	entryKind uint8 // Entry.Kind; it is not stored in side index files
 	group     entry.GroupID
 	term      uint64
 	index     uint64
@@ -83,10 +83,10 @@ func prefixLen(size int64) int {
 	return n
 }
 
-// placeSeed returns the initial value of a record's CRC. It makes the checksum cover the record's
-// place, which is not stored. So a record is valid only where it was written: old records in a
-// reused file are invalid, and so is a log file inside a message body. The mixing function comes
-// from splitmix64.
+// placeSeed returns the initial value of a record's CRC. This value makes the checksum cover the
+// record's place (segment and offset), although the record does not store its place. So a record is
+// valid only where it was written. Old records in a reused file are invalid, and so are the records
+// of a log file that a message body contains. The mixing function comes from splitmix64.
 func placeSeed(segment uint64, offset int64) uint32 {
 	x := segment*0x9e3779b97f4a7c15 + uint64(offset)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -102,7 +102,7 @@ func appendHeader(dst []byte, r record) []byte {
 	return binary.LittleEndian.AppendUint64(dst, r.index)
 }
 
-// seal writes the checksum of a whole record for its place.
+// seal computes the checksum of the complete record b at the given place, and stores it in b.
 func seal(b []byte, segment uint64, offset int64) {
 	binary.LittleEndian.PutUint32(b, crc32.Update(placeSeed(segment, offset), castagnoli, b[4:]))
 }

@@ -10,8 +10,9 @@ import (
 	"slices"
 )
 
-// recovery opens a data directory. It loads the checkpoints, then the segments, using their
-// side indexes if they are valid. It repairs a torn tail and refuses to open a damaged log.
+// recovery opens a data directory. It loads the checkpoints, then the segments. If a segment has a
+// valid side index (a file that lists its records), recovery reads that file instead. It repairs a
+// torn tail and refuses to open a damaged log.
 type recovery struct {
 	dir             string
 	files           files
@@ -19,11 +20,11 @@ type recovery struct {
 	limit           int64 // segment size in bytes
 	catalog         *catalog
 	side            sideIndex // side index of the newest segment
-	syncedRecordDue bool      // the newest record is not a synced record, so one has to follow
+	syncedRecordDue bool      // the newest record is not of kindSynced, so such a record has to follow
 	repaired        int64
 	tailRewritten   bool // rewriteTail was called
 
-	// The last gap between two segments, and the first sequence after it.
+	// gap describes the last gap between two segments. gapEnd is the first sequence number after it.
 	gap    error
 	gapEnd uint64
 }
@@ -57,8 +58,9 @@ func (r *recovery) run() error {
 
 // loadSegments adds every record to the catalog, oldest segment first.
 func (r *recovery) loadSegments() error {
-	// The previous process may have died before the newest segment's name was durable. Sync it now,
-	// since the code below may write the preceding segment's side index. See writeAndSync.
+	// The previous process may have died before the newest segment's name was durable. Sync the
+	// directory now, since the code below may write the preceding segment's side index, and that index
+	// must not exist before the name is durable. See writeAndSync.
 	if err := r.files.syncDir(r.catalog.dir); err != nil {
 		return err
 	}
@@ -78,7 +80,8 @@ func (r *recovery) loadSegments() error {
 	}
 	newest := firsts[len(firsts)-1]
 	if n := len(indexes); n > 0 && indexes[n-1] >= newest {
-		// A segment's side index is written once the next segment is durable.
+		// A segment's side index is written only once the next segment is durable. So if the newest
+		// segment has a side index, later segments must have existed.
 		return &DamagedError{File: filepath.Join(r.catalog.dir, segmentName(newest)), Reason: "the segments after it are missing"}
 	}
 	for k, first := range firsts {
@@ -90,7 +93,7 @@ func (r *recovery) loadSegments() error {
 			return err
 		}
 		if next := s.first + s.count; next != firsts[k+1] {
-			// No error yet: a later front record may say that these segments were dropped.
+			// Don't fail yet: a later record of kindFront may say that the missing segments were dropped.
 			r.gapEnd = firsts[k+1]
 			r.gap = &DamagedError{File: filepath.Join(r.catalog.dir, segmentName(next)), Reason: fmt.Sprintf("missing between segments %d and %d", first, firsts[k+1])}
 		}
@@ -103,7 +106,7 @@ func (r *recovery) loadSegments() error {
 
 func (r *recovery) indexDir() string { return filepath.Join(r.dir, indexesName) }
 
-// loadSealed loads a segment that is not the newest. It was synced before the next one
+// loadSealed loads a segment that is not the newest. Such a segment was synced before the next one
 // began, so any invalid record in it is damage.
 func (r *recovery) loadSealed(s *segment) error {
 	info, err := os.Stat(s.path)
@@ -142,16 +145,16 @@ func (r *recovery) rebuild(s *segment) (*sideIndex, error) {
 	return side, nil
 }
 
-// save writes a side index. Failing to do so only makes the next opening slower, and a
-// full disk must not prevent opening.
+// save writes a side index, and only logs a failure. A missing side index just makes the next Open
+// slower, and a full disk must not prevent opening.
 func (r *recovery) save(side *sideIndex) {
 	if err := side.save(r.files, r.indexDir()); err != nil {
 		r.logger.Warn("side index not written", "segment", segmentName(side.first), "error", err)
 	}
 }
 
-// begin creates an empty newest segment. tidwall/wal, with AllowEmpty, continues at the
-// sequence in its name. REQUIRES: the segment before it is durable.
+// begin creates an empty newest segment. With the option AllowEmpty, tidwall/wal continues at the
+// sequence number in the segment's file name. REQUIRES: the preceding segment is durable.
 func (r *recovery) begin(first uint64) error {
 	s := r.catalog.addSegment(first)
 	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
@@ -163,9 +166,9 @@ func (r *recovery) begin(first uint64) error {
 	return errors.Join(f.Close(), r.files.syncDir(r.catalog.dir))
 }
 
-// removeDroppedSegments removes segments that a front record has dropped, if a crash prevented
-// their removal. It returns true if there were any: loading has to start again, since
-// it has read their dead entries.
+// removeDroppedSegments removes segments that a record of kindFront declares dropped, but that a
+// crash left on disk. It returns true if there were any. Loading then has to start again, since the
+// catalog already holds dead entries from those segments.
 func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {
@@ -184,9 +187,9 @@ func (r *recovery) removeDroppedSegments() (bool, error) {
 	return true, unlinkSegments(r.files, c.dir, r.indexDir(), c.segments[:n])
 }
 
-// unlinkSegments removes dropped segments, oldest first, and then their side indexes. A
-// power failure may undo some of the removals and not others. Opening removes whatever
-// lies before the front.
+// unlinkSegments removes dropped segments, oldest first, and then their side indexes. A power
+// failure may undo some of the removals and not others. That is harmless, because Open removes all
+// segments that a record of kindFront declares dropped.
 func unlinkSegments(files files, dir, indexDir string, segments []*segment) error {
 	for _, s := range segments {
 		if err := files.remove(s.path); err != nil {

@@ -10,8 +10,8 @@ import (
 // A mirror that is new or far behind uses Refill to store the bodies that a snapshot refers to: the
 // live entries at or below the snapshot's position.
 //
-//	broker that has them           broker that lacks them
-//	LiveEntries names them,
+//	broker that has the entries    broker that lacks them
+//	LiveEntries lists them,
 //	ReadEntry reads them  ───────▶ Refill writes them, in any number of calls
 //	                               Checkpoint installs state and entries atomically
 //
@@ -22,20 +22,20 @@ import (
 //
 // If a crash or the loss of the leader interrupts a transfer, the refilled entries stay. They
 // survive reopening and compaction. The next transfer skips them, because a committed entry is the
-// same on every broker. If the group's own log reaches their indexes first, they are removed when
-// the floor passes them.
+// same on every broker. If the group's own log reaches their indexes first, the refilled entries are
+// removed when the floor passes them.
 
-// Refill writes live entries at or below the position of a future checkpoint, in any order. They
-// must be committed. Refill skips entries that are already refilled, or that the group has at or
-// below its commit. It does write entries above the group's commit, since Checkpoint discards the
-// group's own entries there. Entries at or below the current floor join the group immediately.
+// Refill writes live entries at or below the position of a future checkpoint, in any order. The
+// entries must be committed. Refill skips entries that are already refilled, or that the group has at
+// or below its commit index. It does write entries above the commit index, since Checkpoint discards
+// the group's own entries there. Entries at or below the current floor join the group immediately.
 //
 // Like Append, Refill goes through the writer and shares its group commit and bounds. Payloads must
-// not change until done is called. If the log has stopped, done gets that error. If an entry can't
-// be encoded, done gets ErrInvalidAppend before Refill returns.
+// not change until the callback "done" is called. If the log has stopped, the callback gets the error
+// that stopped it. If an entry can't be encoded, it gets ErrInvalidAppend before Refill returns.
 //
-// Read finds refilled entries, unless the group has one of its own at the index. Once a
-// Checkpoint has passed them they are live until Release or ReleaseExcept.
+// Read finds a refilled entry, unless the group has its own entry at that index. Once a Checkpoint
+// has passed the refilled entries, they are live until Release or ReleaseExcept.
 func (l *Log) Refill(id entry.GroupID, entries []Entry, done func(error)) {
 	var err error
 	for k := range entries {
@@ -115,8 +115,8 @@ func (c *catalog) needsRefill(g *group, i uint64) bool {
 	return p == nil || p.released || i > g.committed()
 }
 
-// advanceFloor raises the floor to a checkpoint that continues the group's log.
-// Refilled entries below it are removed: the group has its own.
+// advanceFloor raises the floor to a checkpoint that continues the group's log. Refilled entries
+// below the new floor are removed, because the group has its own entries at those indexes.
 func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replacement) {
 	g.replaced = replaced
 	c.raiseFloor(g, at)
@@ -127,8 +127,8 @@ func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replaceme
 	}
 }
 
-// replaceLog replaces the group's log with a checkpoint, and adds the refilled entries below it to
-// the group. The last element of replaced belongs to this checkpoint.
+// replaceLog replaces the group's log with a checkpoint, and adds the refilled entries below the
+// checkpoint to the group. The last element of the argument "replaced" belongs to this checkpoint.
 func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement) {
 	from := replaced[len(replaced)-1].from
 	for i := from; i <= g.last; i++ {

@@ -47,7 +47,7 @@ func wantMissing(t testing.TB, l *Log, g entry.GroupID, indexes ...uint64) {
 	t.Helper()
 	for _, i := range indexes {
 		if _, err := l.Read(g, i, nil); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("reading entry %d/%d: %v, want ErrNotFound", g, i, err)
+			t.Fatalf("group %d: reading entry %d returned %v, want ErrNotFound", g, i, err)
 		}
 	}
 }
@@ -66,9 +66,10 @@ func records(t testing.TB, dir, kind string) int {
 	return n
 }
 
-// A mirror has entries 1 to 20 of term 1, of which 4 are committed, and gets a checkpoint at 50 of
-// term 5. Its leader wrote entry 7 in term 1 and later ones in term 5. A crash during the transfer
-// leaves either the complete checkpoint or the old log, which accepts a retry.
+// A mirror has entries 1 to 20 of term 1, and the first 4 are committed. It gets a checkpoint at index
+// 50 of term 5. In the leader's log, entry 7 has term 1 and later entries have term 5. A crash during
+// the transfer leaves either the complete checkpoint or the old log. With the old log, the transfer
+// can be retried.
 func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 	t.Parallel()
 	const size = 600
@@ -130,7 +131,7 @@ func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 	}
 	l = mustOpen(t, dir, Options{})
 	installed(t, l)
-	// Compaction copies refilled entries like any others.
+	// Compaction copies refilled entries like any other entries.
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{SlackBytes: small})
 	installed(t, l)
@@ -192,7 +193,7 @@ func TestAnUnfinishedRefillSurvivesCompaction(t *testing.T) {
 	mustRefill(t, l, 1, some(1, 3, 500, 2, 20)...)
 	for range 3 {
 		if _, _, ok := l.Bounds(7); ok || slices.Contains(l.Groups(), 7) {
-			t.Fatal("a group with only refilled entries counts as known")
+			t.Fatal("Bounds or Groups reports a group that has only refilled entries, want it omitted")
 		}
 		wantLast(t, l, 1, 1, 3)
 		wantEntry(t, l, 1, 1, 2, 30) // Read prefers the group's own entry.
@@ -213,7 +214,7 @@ func TestAnUnfinishedRefillSurvivesCompaction(t *testing.T) {
 		wantLast(t, l, 1, 3, 30)
 		wantLive(t, l, 1, 0, 500, 2, 20)
 		wantEntry(t, l, 1, 3, 2, 500)
-		wantEntry(t, l, 7, 3, 400, 500) // above this checkpoint
+		wantEntry(t, l, 7, 3, 400, 500) // Entry 400 is above the checkpoint.
 		churn(t, l, 2)
 		mustClose(t, l)
 		l = mustOpen(t, dir, o)
@@ -230,12 +231,12 @@ func TestAppendedEntriesSupersedeRefilledEntries(t *testing.T) {
 	mustCheckpoint(t, l, 1, 1, 5, "state")
 	mustCheckpoint(t, l, 1, 1, 10, "state")
 	if s := l.Stats(); both.Entries != 12 || s.Entries != 10 || s.LiveBytes >= both.LiveBytes {
-		t.Fatalf("stats %+v, before: %+v, want 10 entries instead of 12, and fewer live bytes", s, both)
+		t.Fatalf("the stats are %+v and were %+v, want 10 entries instead of 12, and fewer live bytes", s, both)
 	}
 	wantLive(t, l, 1, 0, 10, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
 	mustRefill(t, l, 1, some(1, 1, 300, 4, 9)...) // the log has these already
 	if s := l.Stats(); s.Entries != 10 {
-		t.Fatalf("stats %+v, want 10 entries", s)
+		t.Fatalf("the stats are %+v, want 10 entries", s)
 	}
 	l.Release(1, 4)
 	wantMissing(t, l, 1, 4)
@@ -250,7 +251,7 @@ func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 1, Vote: 1}})
 	mustRefill(t, l, 1, some(1, 5, 300, 20, 40)...)
 	mustCheckpoint(t, l, 1, 5, 50, "first")
-	churn(t, l, 2) // 20 and 40 are rewritten records now
+	churn(t, l, 2) // Compaction has now rewritten entries 20 and 40.
 	mustRefill(t, l, 1, some(1, 7, 300, 70)...)
 	mustCheckpoint(t, l, 1, 7, 100, "second")
 	for range 2 {
@@ -261,8 +262,8 @@ func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 	}
 }
 
-// Two checkpoints are installed in turn. The first replaces entries at lower indexes than the
-// second. Those entries were written after the first refill, and must not reappear.
+// Two checkpoints are installed in turn. The first replaces entries at lower indexes than the second
+// does. The entries that the first replaces were written after the refill, and must not reappear.
 func TestASecondInstallDoesNotRestoreReplacedEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
@@ -287,7 +288,8 @@ func TestASecondInstallDoesNotRestoreReplacedEntries(t *testing.T) {
 	}
 }
 
-// The group adopts many index chunks, some whole and some in part.
+// The refilled entries span many chunks of the in-memory index. The group takes over some chunks
+// whole and others in part.
 func TestACheckpointAdoptsManyRefilledEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SegmentBytes: 64 << 10})
@@ -328,7 +330,7 @@ func TestAnInvalidRefillDoesNotStopTheLog(t *testing.T) {
 	fill(t, l, 1, 1, 1, 1, 30) // the log still works
 	mustClose(t, l)
 	if err := refill(l, 1, some(1, 1, 30, 5)); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("Refill on a closed log = %v, want ErrClosed", err)
 	}
 	l.Refill(1, nil, nil)
 }
@@ -348,7 +350,7 @@ func TestLiveEntriesSkipsReleasedEntries(t *testing.T) {
 	wantLive(t, l, 2, 0, 400)
 	n := 0
 	l.LiveEntries(1, 0, 400, func(i uint64) bool {
-		l.Release(1, 200) // no lock is held
+		l.Release(1, 200) // This call works because LiveEntries holds no lock during the callback.
 		n++
 		return i < 200
 	})
@@ -357,8 +359,8 @@ func TestLiveEntriesSkipsReleasedEntries(t *testing.T) {
 	}
 }
 
-// A checkpoint replaces only records that were written before it. A conflicting entry would survive
-// if compaction copied it at the same time.
+// A checkpoint replaces only records that were written before it. If compaction copied a conflicting
+// entry while the checkpoint is being installed, the copy would be a later record and would survive.
 func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

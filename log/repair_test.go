@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// tailed makes a log of synced entries 1…3, followed by one batch of two. It returns the directory,
-// the newest segment's bytes, and the offset of that batch. The log is copied while open, so no
-// synced record follows the last batch.
+// tailed makes a log of synced entries 1…3, followed by one batch of two entries. It returns the
+// directory, the newest segment's bytes, and the offset of that batch. The directory is a copy made
+// while the log is open, so no record of kindSynced follows the last batch.
 func tailed(t *testing.T) (dir string, tail []byte, batch int) {
 	t.Helper()
 	from := t.TempDir()
@@ -73,7 +73,7 @@ func TestATornTailOfAnyLengthIsCutAtTheLastValidRecord(t *testing.T) {
 	}
 }
 
-// Without the repair tidwall/wal opens 4096 zero bytes as 4096 empty records.
+// Without the repair, tidwall/wal would read 4096 zero bytes as 4096 empty records.
 func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	garbage := make([]byte, 9000)
@@ -109,7 +109,7 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 	})
 	t.Run("a hole followed by valid records", func(t *testing.T) {
 		// The pages of one batch may reach the disk in any order. The batch was never acknowledged, so
-		// it is torn and not damaged.
+		// the hole counts as a torn tail and not as damage.
 		dir, tail, batch := tailed(t)
 		at := batch + int(framed(headerSize)) // after the synced record
 		clear(tail[at : at+10])
@@ -117,7 +117,8 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 		wantRepaired(t, dir, 3)
 	})
 	t.Run("a synced record without its length", func(t *testing.T) {
-		// The batch's first byte may be the last byte of a sector that never reached the disk.
+		// The batch's first byte is that length. It may be the last byte of a sector that never reached the
+		// disk.
 		dir, tail, batch := tailed(t)
 		tail[batch] = 0
 		mustWrite(t, tailFile(t, dir), tail)
@@ -128,7 +129,7 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 	})
 }
 
-// fields are the parts of a framed record, as offsets from its length prefix.
+// fields maps each part of a record to its offset from the record's length prefix.
 var fields = map[string]int{"length": 0, "checksum": 1, "kind": 5, "group": 6, "term": 10, "index": 18, "payload": 26, "last byte": 65}
 
 func TestAFlippedByteBeforeASyncedPointIsRefused(t *testing.T) {
@@ -164,7 +165,7 @@ func TestAfterACleanCloseEveryFlippedByteIsRefused(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 2, 40), HardState: &HardState{Term: 1, Vote: 2}})
 	mustClose(t, l)
 	tail := mustRead(t, tailFile(t, dir))
-	for k := range len(tail) - int(framed(headerSize)) { // except for the closing record
+	for k := range len(tail) - int(framed(headerSize)) { // Skip the last record, which Close has written.
 		b := bytes.Clone(tail)
 		b[k] ^= 0x15
 		mustWrite(t, tailFile(t, dir), b)

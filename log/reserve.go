@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 )
 
-// The log reserves space for a full disk in two files beside the segments. Each is as large as a
-// segment and is removed when its space is needed:
+// The log reserves disk space in two files beside the segments, for use when the disk is full. Each
+// file is as large as a segment and is removed when its space is needed:
 //   - "start" is removed by the next Open, which rewrites the newest segment (tail.go).
-//   - "release" is removed as soon as the disk is full. This allows the writes that free space:
-//     acks, and the checkpoints that let compaction drop segments.
+//   - "release" is removed as soon as the disk is full. This makes room for the writes that free
+//     space: acks, and the checkpoints that let compaction drop segments.
 //
-// They are named like spare files, so that every Open removes them.
+// Both files are named like spare files (spares.go), so that every Open removes them.
 
 const (
 	startReserve   = sparePrefix + "start"

@@ -19,9 +19,9 @@ type damage struct {
 	reason error
 }
 
-// scanSegment calls fn for every record of a segment file, after verifying its
-// checksum, until the end or fn's error. At the first invalid record it stops and
-// returns what is wrong. Memory is bounded, whatever the size of a record.
+// scanSegment verifies the checksum of each record of a segment file, and calls fn for the record.
+// It stops at the end of the file, or when fn returns an error. It also stops at the first invalid
+// record, and returns what is wrong with it. Memory is bounded, whatever the size of a record.
 func scanSegment(path string, first uint64, fn func(record) error) (*damage, error) {
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
@@ -35,8 +35,8 @@ func scanSegment(path string, first uint64, fn func(record) error) (*damage, err
 	return scanRecords(f, first, info.Size(), fn)
 }
 
-// scanRecords is like scanSegment, but reads the first size bytes of a segment from the
-// reader in.
+// scanRecords is like scanSegment, but reads the segment from an io.Reader, up to the given size in
+// bytes.
 func scanRecords(in io.Reader, first uint64, size int64, fn func(record) error) (*damage, error) {
 	s := scanner{in: bufio.NewReaderSize(in, int(min(size, scanBuffer))), first: first, size: size}
 	for s.offset < s.size {
@@ -101,7 +101,7 @@ func (s *scanner) next() (record, error) {
 	return r, nil
 }
 
-// length reads a length prefix, which has at most five bytes for maxRecord.
+// length reads a length prefix. Five bytes are enough for any length up to maxRecord.
 func (s *scanner) length() (int64, error) {
 	var size int64
 	for shift := 0; shift < 35; shift += 7 {
@@ -142,12 +142,13 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 }
 
 // checkTorn returns nil if an invalid record in the newest segment is a torn tail. It returns a
-// *DamagedError if a valid synced record follows, which proves that the invalid record was durable.
-// No message body can contain a valid synced record, since its checksum covers its place. O(bytes).
+// *DamagedError if a valid "synced record" (kindSynced) follows, because that proves that the invalid
+// record was durable. A message body can't contain a valid synced record, since a record's checksum
+// covers its place in the segment. O(bytes).
 func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
-	// sector. It vouches only for the valid records before it, so skip it. This can't skip another
-	// record, because none is shorter.
+	// sector. Such a record says only that the valid records before it were synced, so skip it. Skipping
+	// its length can't skip another record, because no record is shorter.
 	from := bad.offset + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
@@ -161,7 +162,7 @@ func checkTorn(path string, first uint64, bad *damage) error {
 			return err
 		}
 		for k := 0; k+headerSize <= n; k++ {
-			// The kind is the fifth byte.
+			// Search for the record's kind, which is the fifth byte of the header.
 			j := bytes.IndexByte(b[k+4:n], byte(kindSynced))
 			if j < 0 || k+j+headerSize > n {
 				break

@@ -14,9 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// sideIndex lists the records of one sealed segment without their payloads, so that
-// opening does not have to read the segment. It is built while the segment is written,
-// and takes about 3 bytes a record. doc.go has its format.
+// sideIndex lists the records of one sealed segment without their payloads, so that Open does not
+// have to read the segment. The index is built while the segment is written, and takes about 3 bytes
+// per record. doc.go describes its format.
 type sideIndex struct {
 	first uint64 // sequence of the segment's first record
 	count uint64
@@ -42,7 +42,8 @@ func (x *sideIndex) reset(first uint64) {
 	*x = sideIndex{first: first, body: x.body[:0]}
 }
 
-// add appends a record. Its offset follows from the sizes of the records before it.
+// add appends a record. The record's offset is not stored: it follows from the sizes of the earlier
+// records.
 func (x *sideIndex) add(r record) {
 	tag := byte(r.kind)
 	if r.group == x.prev.group {
@@ -74,7 +75,7 @@ func (x *sideIndex) add(r record) {
 	x.end += framed(r.size)
 }
 
-// each calls fn for every record in order, until it returns false.
+// each calls fn for every record in order, until fn returns false.
 func (x *sideIndex) each(fn func(record) bool) error {
 	in, prev, end := varint.NewReader(x.body), record{}, int64(0)
 	for n := uint64(0); n < x.count; n++ {
@@ -170,7 +171,7 @@ func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
 	}
 	x, err := decodeSideIndex(b)
 	if err != nil || x.first != first || x.end != size {
-		return nil, nil // scanning the segment finds out what is wrong
+		return nil, nil // The caller then scans the segment, which reveals any real damage.
 	}
 	if err := x.each(func(record) bool { return true }); err != nil {
 		return nil, nil
@@ -178,9 +179,9 @@ func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
 	return x, nil
 }
 
-// save writes the side index's file. It needs no rename: a torn file fails its checksum
-// and is built again. It is synced, since after a power failure the next opening would
-// otherwise have to read gigabytes.
+// save writes the side index's file. It needs no atomic rename, because a torn file fails its checksum
+// and is built again. The file is synced: if a power failure lost the side indexes, the next Open
+// would have to read gigabytes of segments.
 func (x *sideIndex) save(files files, dir string) error {
 	return writeSynced(files, sideIndexPath(dir, x.first), x.encode())
 }

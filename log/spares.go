@@ -13,7 +13,7 @@ const (
 	// maxSpares is how many files are kept. That is enough: compaction drops about one
 	// segment for each new one.
 	maxSpares   = 2
-	sparePrefix = "spare-" // tidwall/wal ignores names that are not a sequence
+	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
 )
 
 // spares are files of dropped segments, for new segments to overwrite.
@@ -37,8 +37,9 @@ func newSpares(files files, dir string, segmentBytes int) (*spares, error) {
 }
 
 // removeSpares removes the spare files of an earlier process. Such a file may hold unconfirmed
-// records of the very segment that begins next. If the file were reused, a crash could bring back
-// the records that were not yet overwritten.
+// records that were written for the same segment that this process begins next. If the file were
+// reused, those records would be valid, and a crash could bring back any that were not yet
+// overwritten.
 func removeSpares(files files, dir string) error {
 	found, err := os.ReadDir(dir)
 	for _, f := range found {
@@ -71,12 +72,12 @@ func (s *spares) bytes() (sum int64) {
 	return sum
 }
 
-// drop removes the files of segments, oldest first, or keeps them as spares. A spare
-// can be taken only once its old name is durably gone. Otherwise a power failure could
-// bring the name back for a file whose bytes are no longer that segment.
+// drop removes the files of segments, oldest first, or keeps them as spares. A spare can be taken
+// only once its old name is durably gone. If it were reused earlier, a power failure could restore
+// the old segment's name for a file that already holds another segment's bytes.
 func (s *spares) drop(files files, segments []*segment) error {
 	s.mu.Lock()
-	free := maxSpares - len(s.mu.free) // Only the compactor adds spares.
+	free := maxSpares - len(s.mu.free) // This room can't shrink, because only the compactor adds spares.
 	s.mu.Unlock()
 	var kept []spare
 	for _, old := range segments {

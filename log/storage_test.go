@@ -62,7 +62,7 @@ func (p *faulty) boot(dir string) {
 	p.start()
 }
 
-// start opens the log as a new process would, and compares it with the disk.
+// start opens the log as a new process would, and checks that all of the log's data is on the disk.
 func (p *faulty) start() {
 	var err error
 	if p.o.Fsync == Always {
@@ -150,7 +150,7 @@ func (p *faulty) fault() string {
 // end stops the process, sometimes with a power failure, and starts the next process.
 func (p *faulty) end() {
 	var lost string
-	always := p.o.Fsync == Always // Otherwise acknowledged data may be lost with the cache.
+	always := p.o.Fsync == Always // With other policies, losing the cache may lose acknowledged data.
 	if always && p.random.IntN(3) == 0 {
 		lost = filepath.Join(p.t.TempDir(), "left")
 		p.locked(func() { p.files.losePower(p.t, lost, p.random) })

@@ -14,9 +14,9 @@ import (
 //
 // It uses Linux' asynchronous I/O (io_submit(2) with IOCB_CMD_FDSYNC), so that the goroutine waits
 // as it would for a socket. A thread that blocks in fdatasync holds its processor until Go's
-// monitor thread notices, and makes the monitor poll every 20 µs. In a broker that confirms one
-// message at a time, this cost more than handling the messages. If the kernel lacks or forbids the
-// call, syncData falls back to fdatasync.
+// monitor thread notices. The blocked thread also makes the monitor poll every 20 µs. In a broker
+// that confirms one message at a time, this overhead cost more than handling the messages. If the
+// kernel lacks or forbids asynchronous I/O, syncData falls back to fdatasync.
 func syncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -52,14 +52,14 @@ type aioContext struct {
 	context uintptr
 	number  uint32
 	ended   syscall.RawConn
-	eventfd *os.File // owns the descriptor in the field ended
+	eventfd *os.File // owns the descriptor that the field "ended" uses
 	request control
 	list    [1]*control
 	event   event
 	lost    bool // an abandoned request may still complete
 }
 
-// control is struct iocb and event is struct io_event of linux/aio_abi.h.
+// The types control and event correspond to struct iocb and struct io_event in linux/aio_abi.h.
 type control struct {
 	_        uint64
 	_        [2]uint32
@@ -125,7 +125,7 @@ func newContext() (*aioContext, error) {
 		return nil, e
 	}
 	a.number, a.eventfd = uint32(fd), os.NewFile(fd, "eventfd")
-	err := a.eventfd.SetReadDeadline(time.Time{}) // Fails if a goroutine can't wait for it.
+	err := a.eventfd.SetReadDeadline(time.Time{}) // Fails if Go's poller can't wait for the eventfd.
 	if err == nil {
 		a.ended, err = a.eventfd.SyscallConn()
 	}
@@ -141,8 +141,8 @@ func newContext() (*aioContext, error) {
 }
 
 // probe returns an error if the kernel or a sandbox forbids io_submit or io_getevents. It must run
-// before the first sync: a sync whose result can't be collected may consume an error that no later
-// fdatasync reports.
+// before the first sync. The kernel reports a write error only once, so a sync whose result can't be
+// collected may consume an error that no later fdatasync reports.
 func (a *aioContext) probe() error {
 	if _, _, e := syscall.RawSyscall(syscall.SYS_IO_SUBMIT, a.context, 0, uintptr(unsafe.Pointer(&a.list))); e != 0 {
 		return e
@@ -155,12 +155,13 @@ func (a *aioContext) probe() error {
 	return nil
 }
 
-// sync syncs a file and waits for the result. ended is false if the sync could not start.
+// sync syncs a file and waits for the outcome. The result "ended" is false if the sync could not
+// start.
 func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false
 	err := a.ended.Read(func(uintptr) bool {
 		if !begun {
-			// Submit within Read: a completion that arrived before Read began would not wake it.
+			// Submit within Read, because a completion that arrived before Read began would not wake Read.
 			a.request = control{opcode: commandDataSync, file: uint32(fd), flags: flagNotify, notified: a.number}
 			a.list[0] = &a.request
 			n, _, e := syscall.RawSyscall(syscall.SYS_IO_SUBMIT, a.context, 1, uintptr(unsafe.Pointer(&a.list)))

@@ -14,12 +14,11 @@ import (
 // to a new file, syncs it, and renames it to the segment's name.
 //
 // Two cheaper ways do not work:
-//   - Syncing, and then reading from the disk. There may be another cache below the
-//     file system that has failed in the same way, such as the cache of a virtual
-//     machine's host.
-//   - Writing the same bytes to the same place. ext4 (Linux 6.18) syncs them
-//     successfully, but leaves blocks that were new when the first fsync failed marked
-//     as never written. After the next boot they read as zeros.
+//   - Syncing, and then reading the records back from the disk. Below the file system there may be
+//     another cache that has failed in the same way, such as the cache of a virtual machine's host.
+//   - Writing the same bytes to the same place. ext4 (Linux 6.18) syncs them successfully. But if
+//     blocks were newly allocated when the first fsync failed, ext4 leaves them marked as never
+//     written. After the next boot they read as zeros.
 //
 // Older segments need none of this. Each was synced before the next one began, and if
 // that fsync failed there is no next one.
@@ -28,10 +27,10 @@ import (
 // behind, it is removed like a spare file.
 const rewrittenName = sparePrefix + "renewed"
 
-// syncedBytes is the size of a synced record with its length prefix.
+// syncedBytes is the size of a record of kindSynced (a "synced record"), with its length prefix.
 const syncedBytes = headerSize + 1
 
-// loadTail loads the newest segment, without a torn tail. Afterwards all of it is
+// loadTail loads the newest segment, and cuts off a torn tail. Afterwards the whole segment is
 // durable.
 func (r *recovery) loadTail(s *segment) error {
 	mark, err := closingRecord(s)
@@ -62,8 +61,8 @@ func (r *recovery) loadTail(s *segment) error {
 		}
 	}
 	if s.size >= r.limit {
-		// The crash came before the next segment began. Begin it here, so that the library does not
-		// have to load a segment that may hold a huge body.
+		// The crash came before the next segment began. Begin that segment here, so that tidwall/wal does
+		// not have to load the full one, which may hold a huge body.
 		old := r.side
 		r.side = sideIndex{}
 		if err := r.begin(s.first + s.count); err != nil {
@@ -97,9 +96,9 @@ func closingRecord(s *segment) ([]byte, error) {
 	return b, nil
 }
 
-// rewriteClosingRecord writes the closing record again, since its own fsync may have
-// failed. It truncates the record first, so that the file system forgets the state of
-// those bytes.
+// rewriteClosingRecord writes the closing record again, since the fsync of that record may have
+// failed. It first cuts the record off the file, so that the file system forgets the state of those
+// bytes.
 func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 	at := s.size - int64(len(mark))
 	if err := r.files.truncate(s.path, at); err != nil {
@@ -116,8 +115,8 @@ func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// rewriteTail writes the valid records of the newest segment to a new file, which then
-// replaces the segment. If it fails the segment is unchanged.
+// rewriteTail writes the valid records of the newest segment to a new file, which then replaces the
+// segment. If rewriteTail fails, the segment is unchanged.
 func (r *recovery) rewriteTail(s *segment) error {
 	old, err := openFile(s.path, os.O_RDONLY)
 	if err != nil {
@@ -162,5 +161,5 @@ func (r *recovery) copyRecords(to *os.File, from io.Reader, s *segment, size int
 	}
 	r.logger.Info("cut off preallocated space or a torn record after the last whole record", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)
 	r.repaired += size - bad.offset
-	return r.files.truncate(to.Name(), bad.offset) // The reader was ahead of the last valid record.
+	return r.files.truncate(to.Name(), bad.offset) // The copy includes bytes after the last valid record.
 }

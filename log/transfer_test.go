@@ -24,7 +24,7 @@ func (p *player) transfer() {
 		p.settle()
 		p.transfers[id] = &transfer{entries: map[uint64]modelEntry{}}
 		p.extend(id)
-	case p.random.IntN(12) == 0: // interrupted; a new transfer follows
+	case p.random.IntN(12) == 0: // The transfer is interrupted, and a new one follows.
 		p.extend(id)
 	case p.random.IntN(16) == 0:
 		p.overtake(id)
@@ -73,7 +73,7 @@ func (p *player) refill(id entry.GroupID) bool {
 		i := t.live[k]
 		e, theirs := t.entries[i]
 		if !theirs {
-			e = g.entries[i] // Refill skips it
+			e = g.entries[i] // The log has this entry, so Refill skips it.
 		} else if _, there := g.refilled[i]; there && p.random.IntN(4) > 0 {
 			continue
 		}

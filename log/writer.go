@@ -13,13 +13,14 @@ import (
 const (
 	// batchBytes bounds one group commit. A larger append is written alone.
 	batchBytes = 4 << 20
-	// nearBoundBatchBytes replaces batchBytes while disk usage is close to its bound.
+	// nearBoundBatchBytes replaces batchBytes while disk usage is close to the limit that compaction
+	// enforces (see Options.SlackBytes).
 	nearBoundBatchBytes = 512 << 10
 	// keepBytes is the largest batch whose buffer is kept for the next one.
 	keepBytes = 8 << 20
 )
 
-// writer is the goroutine that writes segments. Only it uses the fields, unless noted.
+// writer is the goroutine that writes segments. Only that goroutine uses the fields, unless noted.
 type writer struct {
 	log       *Log
 	tail      *os.File // the newest segment
@@ -34,16 +35,16 @@ type writer struct {
 	batch        batch
 	staged       []staged
 	dirtyCommits []*group // groups with commitDirty set
-	commitOnly   []*group // groups whose hard state changed only its commit in this batch
+	commitOnly   []*group // groups for which this batch changes only the commit index of the hard state
 
 	synced          bool // everything that was written is synced
-	syncedRecordDue bool // the newest segment was synced, and no synced record says so yet
+	syncedRecordDue bool // the newest segment was synced, and no record of kindSynced says so yet
 	mustSync        bool // the batch has something that must be synced at once
 	lastSync        time.Time
 	idle            idleDetector
 }
 
-// staged is a record of the batch that is not published yet.
+// staged is a record of the current batch that readers can't see yet.
 type staged struct {
 	record
 	segment uint32
@@ -89,7 +90,7 @@ func (w *writer) run() {
 	}
 	var spare []item
 	for {
-		// Take the task first: then items include every append that came before it.
+		// Take the task before the appends, so that "items" includes every append that came before the task.
 		var t *task
 		select {
 		case t = <-w.tasks:
@@ -126,8 +127,8 @@ func (w *writer) run() {
 	}
 }
 
-// commitAll commits items in batches of bounded size. Task t joins the first batch, unless t.run is
-// set: then it runs after the last batch.
+// commitAll commits items in batches of bounded size. The task t joins the first batch. But if t.run
+// is set, the task runs after the last batch.
 func (w *writer) commitAll(items []item, t *task) {
 	for len(items) > 0 {
 		if t == nil {
@@ -142,7 +143,7 @@ func (w *writer) commitAll(items []item, t *task) {
 			n++
 		}
 		if t != nil && t.run == nil {
-			w.commit(items[:n], t) // compaction goes along with the first batch
+			w.commit(items[:n], t) // Compaction's records are written with the first batch.
 			t = nil
 		} else {
 			w.commit(items[:n], nil)
@@ -188,8 +189,8 @@ func (w *writer) stall() *task {
 	return nil
 }
 
-// commit is one group commit: one write and at most one fsync, after which all
-// appends are done. An error stops the log permanently.
+// commit performs one group commit: one write and at most one fsync. It then reports the result to
+// all appends of the batch. An error stops the log permanently.
 func (w *writer) commit(items []item, t *task) {
 	err := w.log.failure.get()
 	if err == nil {
@@ -230,8 +231,8 @@ func (w *writer) commit(items []item, t *task) {
 	}
 }
 
-// stage encodes a batch. Compaction's copies must come before the appends: an append may discard a
-// conflicting entry, and a later copy of that entry would bring it back.
+// stage encodes a batch. The entries that compaction copies must come before the appends. An append
+// may discard a conflicting entry, and a later copy of that entry would bring it back.
 func (w *writer) stage(items []item, t *task) error {
 	if t != nil {
 		w.stageTask(t)
@@ -285,8 +286,8 @@ func (w *writer) stageAppend(a *Append) error {
 		w.stageHard(g)
 		w.mustSync = true
 	case was.Commit != g.writeHard.Commit:
-		// A commit index alone is not worth a write and an fsync. It goes along with
-		// the next batch, which halves the fsyncs of a single publisher.
+		// A commit index alone is not worth a write and an fsync, so it is written with the next batch.
+		// This halves the number of fsyncs for a single publisher.
 		w.commitOnly = append(w.commitOnly, g)
 		if !g.commitDirty {
 			g.commitDirty = true
@@ -308,7 +309,7 @@ func (w *writer) stageEntry(k kind, id entry.GroupID, e *Entry) {
 	w.add(record{kind: k, entryKind: e.Kind, group: id, term: e.Term, index: e.Index}, e.Payload, place{})
 }
 
-// group returns a group and its floor's index.
+// group returns a group and the index of its floor.
 func (w *writer) group(id entry.GroupID) (*group, uint64) {
 	w.log.mu.RLock()
 	g := w.log.mu.groups[id]
@@ -356,7 +357,7 @@ func (w *writer) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	return w.log.mu.rewriteKind(id, i, from)
 }
 
-// hardBefore lists the groups whose newest hard state lies in a segment before id.
+// hardBefore lists the groups whose newest hard state lies in a segment older than the given one.
 func (w *writer) hardBefore(id uint32) []*group {
 	w.log.mu.RLock()
 	defer w.log.mu.RUnlock()
@@ -369,7 +370,7 @@ func (w *writer) hardBefore(id uint32) []*group {
 	return groups
 }
 
-// add appends a record to the batch. If a synced record is due it comes first.
+// add appends a record to the batch. If a record of kindSynced is due, add appends that one first.
 func (w *writer) add(r record, payload []byte, old place) {
 	if len(w.staged) == 0 && w.synced && w.syncedRecordDue {
 		w.syncedRecordDue = false

@@ -89,12 +89,12 @@ func TestManifestReferencesResolve(t *testing.T) {
 				t.Errorf("service %s targets port %q, which the container does not have", s.Name, p.TargetPort.StrVal)
 			}
 		}
-		// Brokers must be able to find pods that are not ready; clients must not.
+		// Brokers must be able to find pods that are not ready. Clients must not find such pods.
 		if own := s.Name == spec.ServiceName; own != (s.Spec.ClusterIP == core.ClusterIPNone) || own != s.Spec.PublishNotReadyAddresses {
-			t.Errorf("service %s: provides pod DNS names %v, cluster IP %q, publishes unready pods %v; want only the DNS service to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
+			t.Errorf("service %s: provides pod DNS names = %v, cluster IP = %q, publishes unready pods = %v; want only the DNS service to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
-	// The first broker does not become ready until a second broker runs.
+	// The pods must start in parallel, because the first broker is not ready until a second broker runs.
 	if spec.PodManagementPolicy != apps.ParallelPodManagement {
 		t.Errorf("the pod management policy is %q, want Parallel", spec.PodManagementPolicy)
 	}
@@ -144,7 +144,8 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 		*core.Probe
 	}{
 		{"startup", "/healthz", container.StartupProbe},
-		// Without a majority /readyz fails on all brokers. Killing them would prolong the outage.
+		// The liveness probe must not use /readyz. That check fails on all brokers when there is no
+		// majority, and killing the brokers would prolong the outage.
 		{"liveness", "/healthz", container.LivenessProbe},
 		{"readiness", "/readyz", container.ReadinessProbe},
 	} {
@@ -163,6 +164,6 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 	}
 	// The kernel may kill a broker that relies on more memory than the pod has reserved.
 	if limits, requests := container.Resources.Limits, container.Resources.Requests; limits.Memory().IsZero() || !limits.Memory().Equal(*requests.Memory()) || !limits.Cpu().IsZero() {
-		t.Errorf("limits %v, requests %v; want equal memory and no CPU limit", limits, requests)
+		t.Errorf("the container has limits %v and requests %v; want a memory limit equal to the request, and no CPU limit", limits, requests)
 	}
 }

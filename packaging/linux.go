@@ -38,11 +38,11 @@ func debs(r *release, out string) ([]string, error) {
 // rpms builds the packages for Fedora, Red Hat, SUSE and their derivatives.
 func rpms(r *release, out string) ([]string, error) {
 	return r.pack(out, rpm.DefaultRPM, func(info *nfpm.Info) {
-		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // The package with these programs has a different name on SUSE.
+		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Depend on paths, because the package with these programs has another name on SUSE.
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"
-		// The service would create this directory, but serve --check may run before its first start.
+		// The service would create this directory when it first starts, but serve --check may run earlier.
 		info.Contents = append(info.Contents, &files.Content{
 			Destination: "/var/lib/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, Owner: "mirrormq", Group: "mirrormq"},
 		})

@@ -1,8 +1,8 @@
 // Command packaging builds the release files: archives, deb and rpm packages, a container image,
 // software bills of materials, and checksums. `make packages` calls it.
 //
-// It needs only Go, and no container engine. The build is reproducible: all files get the time
-// SOURCE_DATE_EPOCH, which make takes from the commit.
+// It needs only Go, and no container engine. The build is reproducible: all files get the timestamp
+// in SOURCE_DATE_EPOCH, which the Makefile takes from the commit.
 //
 // It is a separate module, so that users of the SDK don't inherit its dependencies.
 package main
@@ -22,7 +22,8 @@ import (
 	"strings"
 )
 
-// maker makes one kind of package for all platforms, and returns the names of its files in out.
+// maker builds one kind of package for all platforms. It writes the files to the directory "out" and
+// returns their names.
 type maker func(r *release, out string) (names []string, err error)
 
 var makers = map[string]maker{"archives": archives, "deb": debs, "rpm": rpms, "image": image, "sbom": sboms}
@@ -117,7 +118,8 @@ func writeSums(out string, names []string) error {
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }
 
-// save creates a file in out and calls write to fill it. It removes the file on failure.
+// save creates a file in the directory "out", and calls the function "write" to fill it. It removes
+// the file on failure.
 func save(out, name string, write func(io.Writer) error) ([]string, error) {
 	path := filepath.Join(out, name)
 	f, err := os.Create(path)

@@ -78,7 +78,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 }
 
 // checkRPM checks that the broker owns its data directory and can read its configuration, and that
-// other users can't.
+// other users can access neither.
 func checkRPM(t *testing.T, out string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(out, "*.rpm"))
@@ -97,7 +97,7 @@ func checkRPM(t *testing.T, out string) {
 	required, err := header.GetStrings(rpmutils.REQUIRENAME)
 	required = slices.DeleteFunc(required, func(name string) bool { return strings.HasPrefix(name, "rpmlib(") })
 	if want := []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"}; err != nil || !slices.Equal(required, want) {
-		t.Errorf("the package requires %q (%v), want the programs %q: distributions name their packages differently", required, err, want)
+		t.Errorf("the package requires %q (%v), want the program paths %q, because package names differ between distributions", required, err, want)
 	}
 	list, err := header.GetFiles()
 	if err != nil {

@@ -35,7 +35,7 @@ type program struct {
 	info              *buildinfo.BuildInfo
 }
 
-// build builds the program for all platforms, and finds out which version it is.
+// build builds the program for all platforms, and asks the built program for its version.
 func (r *release) build(ctx context.Context, platforms []string) (err error) {
 	if r.time, err = sourceTime(); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (r *release) compile(ctx context.Context, system, processor string) (progra
 	return p, err
 }
 
-// sourceTime returns SOURCE_DATE_EPOCH, the modification time of all files.
+// sourceTime returns SOURCE_DATE_EPOCH, which becomes the modification time of all packaged files.
 func sourceTime() (time.Time, error) {
 	seconds, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
 	if err != nil {

@@ -51,7 +51,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 		return b.Err()
 	}
 	b.close()
-	m.op = Op{} // It points into the payload, which may be large.
+	m.op = Op{} // The op points into the payload, and would keep a large payload in memory.
 	if m.current > 0 {
 		m.entries.put(index, m.current)
 		m.noteTime()
@@ -184,8 +184,8 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		return
 	}
 	before := m.current
-	// A publish with a producer's sequence may be published again if it is refused. So it is
-	// enqueued in all of its queues or in none.
+	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
+	// retry, such a publish is enqueued in all of its queues or in none.
 	refused := op.Sequence > 0 && m.refuses(op)
 	none := refused
 	for i := range op.Queues() {
@@ -218,7 +218,7 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	m.putAt(q, uint64(l.Last), op, deliveries, fx)
 }
 
-// putAt adds a message with an id.
+// putAt adds a message to a queue under the given id.
 func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
 	q.messages.put(id, record{place: m.applied<<16 | deliveries, offset: op.Offset, size: op.Size})
 	q.bytes += uint64(op.Size)
@@ -255,8 +255,8 @@ func (m *Machine) markRedelivered(id entry.QueueID) {
 	}
 }
 
-// remove removes messages first…last from a queue. Adjacent messages usually share an entry, so the
-// entry's reference count is updated once per run.
+// remove removes messages first…last from a queue. Adjacent messages usually share an entry, so an
+// entry's reference count is updated once for each run of messages from that entry.
 func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	var index uint64
 	var run uint32
@@ -282,7 +282,8 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	q.removeBodySizes(first, last)
 }
 
-// countDelivery adds one to a message's delivery count, which stays below droppedCount.
+// countDelivery adds one to a message's delivery count. It keeps the count below the special value
+// droppedCount.
 func countDelivery(_ uint64, r *record) bool {
 	if r.deliveries() < maxDeliveries-1 {
 		r.place++
@@ -326,7 +327,8 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	fx.Deleted = append(fx.Deleted, q.id)
 }
 
-// hasOtherThan reports whether the queue has a message outside the ranges, which it sorts.
+// hasOtherThan reports whether the queue has a message outside the given ranges. It sorts the ranges
+// in place.
 func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 	eachGap(ranges, math.MaxUint64, func(r entry.Range) {
 		id, _, ok := q.messages.next(uint64(r.First))
@@ -335,7 +337,8 @@ func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 	return has
 }
 
-// eachGap calls fn for each range in 0…upto that ranges does not cover. It sorts ranges in place.
+// eachGap calls fn for each range of ids in 0…upto that the given ranges do not cover. It sorts the
+// given ranges in place.
 func eachGap(ranges []entry.Range, upto entry.MessageID, fn func(entry.Range)) {
 	byFirst := func(a, b entry.Range) int { return cmp.Compare(a.First, b.First) }
 	if !slices.IsSortedFunc(ranges, byFirst) {

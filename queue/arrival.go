@@ -15,29 +15,29 @@ import (
 
 // A queue is relocated here from another group in these steps:
 //
-//  1. Adopt creates the queue with all its state except the messages.
-//  2. New messages are enqueued after the former group's last id. They are not delivered yet.
-//  3. The former group's ready messages arrive one by one (Relocated). They keep their ids
+//  1. The op Adopt creates the queue with all its state except the messages.
+//  2. New messages get ids above the former group's last id. They are not delivered yet.
+//  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
-//  4. Arrived says that all of them are here. A message that is requeued in the former group
-//     later also comes here, and keeps its position.
+//  4. The op Arrived says that all those messages are here. A message that is requeued in the former
+//     group later also comes here, and keeps its position.
 //
-// A queue with a single active consumer delivers nothing before Arrived. Arrived is delayed until
-// the consumers have reattached here, so that the same consumer stays active.
+// A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed
+// until the consumers have reattached here, so that the same consumer stays active.
 
 // arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
-	number   uint64 // distinguishes it from an earlier queue with the same id
+	number   uint64 // distinguishes the queue from an earlier queue with the same id
 	since    int64  // batch time of Adopt
-	complete bool   // Arrived was applied
-	// limits holds the last id of each rank in the former group.
+	complete bool   // the op Arrived was applied
+	// limits holds, for each priority level (by rank), the last message id in the former group.
 	limits     []entry.MessageID
 	arrivedIDs idset.Set // former ids of the messages that have arrived
 	producers  []formerProducer
 }
 
-// formerProducer is a producer's deduplication window from a former group. It covers all queues of
-// that group. A key may appear once for each group that the queue was in.
+// formerProducer is a producer's deduplication window from a former group. The window covers all
+// queues of that group. A producer's key may appear once for each group that the queue was in.
 type formerProducer struct {
 	key    string
 	window dedupWindow
@@ -48,7 +48,8 @@ type formerProducer struct {
 // reconnects.
 const formerProducerMemory = 10 * time.Minute
 
-// maxFormerProducers limits the producers relocated with a queue, newest first. Each takes up to 1 KiB.
+// maxFormerProducers limits how many producers are relocated with a queue; the newest are chosen.
+// Each producer takes up to 1 KiB.
 const maxFormerProducers = 100
 
 // arriving reports whether the queue still expects messages from its former group.
@@ -59,8 +60,8 @@ func (q *queueState) withheld(id uint64) bool {
 	return q.arriving() && (q.settings.SingleActive || id > uint64(q.arrival.limits[q.rankOf(id)]))
 }
 
-// mayDie reports whether a ready message may expire or be dropped from the head now. A withheld
-// message may not, because older messages must be dead-lettered first.
+// mayDie reports whether a ready message may expire or be dropped from the head now. A message that
+// is withheld may do neither, because older messages must be dead-lettered first.
 func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
 
 // rankOf returns the rank of levelOf(id).
@@ -81,8 +82,8 @@ func (q *queueState) number() uint64 {
 }
 
 // AppendAdopt appends the op with which another group takes over a queue. It returns false if the
-// queue does not exist. The caller picks number at random. The op captures the queue's current
-// state, so publishes must be held back until the other group has the queue.
+// queue does not exist. The caller picks the argument "number" at random. The op captures the queue's
+// current state, so publishes must be held back until the other group has the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
 	q := m.find(id)
 	if q == nil {
@@ -94,7 +95,7 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
 	buf := a.append(out, out.buf)
 	q.eachLevel(func(l *Level, base uint64) { buf = binary.AppendUvarint(out.flush(buf), uint64(l.RedeliverTo)-base) })
-	if !q.received.empty() { // It is empty below format level 2.
+	if !q.received.empty() { // q.received is always empty below format level 2.
 		buf = q.received.append(out, buf)
 	}
 	out.write(buf)
@@ -119,8 +120,8 @@ func (m *Machine) recentProducers(q *queueState) (producers []formerProducer) {
 }
 
 // AppendRelocated appends a message's state from the queue's former group. The caller then appends an
-// enqueue to that queue only. A message that has already arrived is ignored. A message that was
-// published to the former group after AppendAdopt goes to the end of the queue.
+// Enqueue op that names only that queue. A message that has already arrived is ignored. A message that
+// was published to the former group after AppendAdopt goes to the end of the queue.
 func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(Relocated)), uint64(id))
 	return varint.AppendFlags(binary.AppendUvarint(dst, uint64(deliveries)), redelivered)
@@ -129,10 +130,11 @@ func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelive
 // RelocationPriority is the priority of the consumer that copies a queue's messages to its next group.
 const RelocationPriority = math.MinInt32
 
-// AppendDepart appends a Depart: the queue's ready messages are about to be copied to its next
-// group. From then on only a consumer with RelocationPriority gets them, and none of them dies here.
-// Otherwise both copies could be dead-lettered, because a later leader can't tell which messages
-// were copied. See AppendAbandon for number. Brokers read the op from format level 2 on.
+// AppendDepart appends the op Depart, which says that the queue's ready messages are about to be
+// copied to its next group. From then on only a consumer with RelocationPriority gets these messages,
+// and none of them expires or is dropped here. Without this rule, a message could be dead-lettered in
+// both groups, because a later leader can't tell which messages were copied. AppendAbandon explains
+// the argument "number". Brokers read the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }
@@ -143,11 +145,12 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 	return q != nil && q.departed
 }
 
-// AppendArrived appends an Arrived: all ready messages of the former group are here.
+// AppendArrived appends the op Arrived, which says that all ready messages of the former group are here.
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
-// AppendAbandon appends the removal of a queue that was relocated to another group. If the queue has
-// come back since, it has a different number and the op does nothing.
+// AppendAbandon appends the removal of a queue that was relocated to another group. The argument
+// "number" must match queueState.number. If the queue has come back since, it has a different number
+// and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
@@ -209,9 +212,9 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		if id > a.limits[rank] || uint64(id) == baseOf(rank) {
 			l = q.levelForOp(op)
 			l.Last++
-			id = l.Last // It was published to the former group after AppendAdopt.
+			id = l.Last // The message was published to the former group after AppendAdopt.
 			if op.Restored.redelivered {
-				deliveries = max(deliveries, 1) // Raising RedeliverTo would mark all waiting messages.
+				deliveries = max(deliveries, 1) // Mark only this message: RedeliverTo would mark all waiting ones.
 			}
 		} else if op.Restored.redelivered {
 			l.RedeliverTo = max(l.RedeliverTo, id)
@@ -221,8 +224,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	}
 }
 
-// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. known is false if
-// the sequence is too old to check.
+// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The result
+// "known" is false if the publish's sequence number is too old to check.
 func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true
@@ -259,8 +262,8 @@ func (q *queueState) hadPublish(op *Op) bool {
 	return enqueued
 }
 
-// tooOldForQueue refuses a publish whose sequence is below a window that one of its queues brought
-// from a former group. It reports whether it refused the publish.
+// tooOldForQueue refuses a publish whose sequence number is below a deduplication window that one of
+// the publish's queues brought from a former group. It reports whether it refused the publish.
 func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))

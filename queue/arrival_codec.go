@@ -29,7 +29,7 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// restoreArrival reads what append wrote. REQUIRES: the queue has its levels.
+// restoreArrival reads what arrival.append wrote. REQUIRES: the queue's priority levels exist.
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time(), complete: in.flag()}
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.

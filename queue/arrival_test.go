@@ -87,7 +87,7 @@ func (p *move) consume(from *side, d Delivery) {
 		p.t.Fatalf("message %d, %s, was delivered again, want it once", d.Message, body)
 	}
 	delete(p.bodies, body)
-	p.bodies["-"+body] = number // Keep the map's size: publish derives the next number from it.
+	p.bodies["-"+body] = number // Keep the map's size, because move.publish derives the next number from it.
 	if p.consumed++; !d.Redelivered {
 		if number < p.plain {
 			p.t.Fatalf("message %d was delivered after %d, want ascending order", number, p.plain)
@@ -96,7 +96,7 @@ func (p *move) consume(from *side, d Delivery) {
 	}
 }
 
-// carry moves some messages from the old group to the new one, sometimes twice.
+// carry moves some messages from the old group to the new one. It sometimes sends a message twice.
 func (p *move) carry() {
 	for _, d := range p.old.dispatch() {
 		if d.Channel != mover {
@@ -185,17 +185,17 @@ func TestNewMessagesWaitForRelocatedMessages(t *testing.T) {
 		must(now.d.Attach(Consumer{ID: 1, Channel: client, Queue: relocatedQueue}))
 		now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{relocatedQueue}, 3), "new"...))
 		if given := now.dispatch(); len(given) != 0 {
-			t.Errorf("single %v: delivered %+v before the old message arrived, want nothing", single, given)
+			t.Errorf("SingleActive = %v: delivered %+v before the old message arrived, want nothing", single, given)
 		}
 		now.apply(0, append(AppendEnqueue(AppendRelocated(nil, 1, 2, true), []entry.QueueID{relocatedQueue}, 3), "old"...))
 		given := now.dispatch()
 		if want := 1; single != (len(given) == 0) || !single && (len(given) != want || given[0].Deliveries != 2 || !given[0].Redelivered) {
-			t.Errorf("single %v: delivered %+v before Arrived, want nothing if single, else one redelivery with count 2", single, given)
+			t.Errorf("SingleActive = %v: delivered %+v before Arrived; want nothing with SingleActive, and one redelivery with count 2 without it", single, given)
 		}
 		now.apply(0, AppendArrived(nil, relocatedQueue))
 		given = append(given, now.dispatch()...)
 		if len(given) != 2 || now.contents[given[0].Ref] != "old" || now.contents[given[1].Ref] != "new" {
-			t.Errorf("single %v: delivered %+v, want the old message, then the new one", single, given)
+			t.Errorf("SingleActive = %v: delivered %+v, want the old message, then the new one", single, given)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func TestRelocationKeepsTheActiveConsumer(t *testing.T) {
 	}
 }
 
-// A producer's retry is recognized even though the first copy went to another group.
+// A producer's retry is recognized even though the first attempt went to another group.
 func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(time.Minute, AppendCreate(AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}), 2, Settings{Vhost: "/"}))

@@ -26,10 +26,10 @@ type Backlog struct {
 type Backlogged struct {
 	Queue      entry.QueueID
 	Ref        entry.Ref
-	Deliveries uint32 // how often it was requeued
+	Deliveries uint32 // how often the message was requeued
 	// Redelivered is set if a client may have seen the message.
 	Redelivered bool
-	// Dropped is set if the message only waits to be dead-lettered.
+	// Dropped is set if the message is only waiting to be dead-lettered.
 	Dropped bool
 	// Expires is set if the message expires. Left is its remaining time to live.
 	Expires bool
@@ -46,9 +46,9 @@ type backlogCursor struct {
 	record record
 }
 
-// Backlog returns a reader for the queues that keep selects, or for all queues if keep is nil.
-// Remaining TTLs are measured from now, in Unix nanoseconds. The reader consumes the snapshot and
-// frees messages as it goes.
+// Backlog returns a reader for the queues for which the function "keep" returns true, or for all queues
+// if that function is nil. Remaining TTLs are measured from the time "now", in Unix nanoseconds. The
+// reader consumes the snapshot and frees messages as it goes.
 func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 	b := &Backlog{now: max(now, s.now), recipients: len(s.recipients) > 0, entryTimes: s.entryTimes}
 	for i := range s.queues {
@@ -59,7 +59,8 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 		b.messages += uint64(q.count)
 		b.bytes += q.bytes
 		for chunks := q.chunks; len(chunks) > 0; {
-			// No chunk has messages of two ranks, because the ids of different ranks are too far apart.
+			// Each priority level (rank) has its own range of ids. The ranges are so far apart that no chunk
+			// has messages of two ranks.
 			rank, n := chunks[0].base>>rankShift, 1
 			for n < len(chunks) && chunks[n].base>>rankShift == rank {
 				n++
@@ -95,7 +96,7 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	}
 	m.Redelivered = m.Deliveries > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
-		m.Redelivered = true // Its consumer's session may no longer be a recipient.
+		m.Redelivered = true // A client saw the message, even if its session is no longer a recipient.
 	}
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))

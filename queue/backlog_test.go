@@ -79,8 +79,8 @@ func TestABacklogReportsTheStateOfEachMessage(t *testing.T) {
 	}
 }
 
-// After random changes, a backlog restored into another group has the same messages in the same
-// order.
+// The test makes random changes, takes a backlog and restores it into another group. That group must
+// then have the same messages in the same order.
 func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -192,6 +192,6 @@ func TestABacklogMarksARejectedMessageAsRedelivered(t *testing.T) {
 	s.fill("ab")
 	s.apply(1, AppendDie(AppendDie(nil, 1, Rejected, 7, 1, one(1)), 1, MaxLength, 7, 2, one(2)))
 	if got := backlog(s.m, 1, nil); !got[0].Redelivered || got[1].Redelivered {
-		t.Errorf("got %+v, want only the first message marked as redelivered", got)
+		t.Errorf("the backlog is %+v, want only the first message marked as redelivered", got)
 	}
 }

@@ -9,10 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fill enqueues n messages of 32 bytes, spread over the queues. Each log entry holds size messages.
+// fill enqueues n messages of 32 bytes, spread over the queues. The argument "size" is the number of
+// messages per log entry.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
-// fillRanked is like fill, but cycles through priorities 0 to highest.
+// fillRanked is like fill, but cycles through the priorities from 0 to the argument "highest".
 func fillRanked(m *Machine, queues, n, size int, highest uint8) {
 	var fx Effects
 	var ops, payload []byte

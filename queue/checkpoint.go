@@ -12,7 +12,8 @@ import (
 
 const (
 	checkpointMagic = "MMQC"
-	// checkpointVersion is the newest version: see Snapshot.version, and doc.go for the older ones.
+	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
+	// doc.go describes the older ones.
 	checkpointVersion       = 9
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
@@ -40,7 +41,7 @@ type sessionImage struct {
 }
 
 type queueImage struct {
-	queueState  // without its tables
+	queueState  // a copy without the tables, whose images are in the fields below
 	count       int
 	chunks      []*chunk[record]
 	expirations tableImage[int64]
@@ -55,7 +56,7 @@ type producerImage struct {
 	window  dedupWindow
 }
 
-// tableImage is a table of times, sizes or deaths.
+// tableImage is a snapshot of a table of times, sizes or deaths.
 type tableImage[V comparable] struct {
 	count  int
 	chunks []*chunk[V]
@@ -68,9 +69,10 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 	return tableImage[V]{t.live, t.snapshot()}
 }
 
-// Snapshot costs O(queues + sessions + producers + streams + messages/256): 1,000,000 messages take
-// less than 0.1 ms. The messages are shared: a chunk of up to 256 is copied when the machine
-// next changes it, and so is a producer's window.
+// Snapshot returns the machine's current state. It costs O(queues + sessions + producers + streams +
+// messages/256): 1,000,000 messages take less than 0.1 ms. The snapshot shares the messages with the
+// machine. The machine copies a chunk of up to 256 messages when it next changes that chunk, and does
+// the same for a producer's deduplication window.
 func (m *Machine) Snapshot() *Snapshot {
 	s := &Snapshot{
 		applied: m.applied, now: m.now, recipients: m.Recipients(), entryTimes: imageOf(&m.entryTimes), producers: m.producers.snapshot(),
@@ -104,7 +106,7 @@ func (m *Machine) Checkpoint(w io.Writer) error { return m.Snapshot().Checkpoint
 
 // Checkpoint writes the snapshot, as Machine.Checkpoint does.
 func (s *Snapshot) Checkpoint(w io.Writer) error {
-	// Maps are iterated in random order.
+	// Sort to make the output deterministic: the lists were filled from maps, in random order.
 	slices.SortFunc(s.sessions, func(a, b sessionImage) int { return cmp.Compare(a.id, b.id) })
 	slices.SortFunc(s.queues, func(a, b queueImage) int { return cmp.Compare(a.id, b.id) })
 
@@ -139,8 +141,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	return out.err
 }
 
-// version returns the oldest version that can hold the state. So the previous release can read the
-// checkpoint as long as it can read all ops that were applied.
+// version returns the oldest checkpoint version that can hold the state. So if the previous release
+// can read all ops that were applied, it can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):
@@ -263,15 +265,15 @@ func (w *dedupWindow) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// blockWriter writes large blocks and keeps the first error. bufio.Writer
-// would take a call per byte or per field.
+// blockWriter writes large blocks and keeps the first error. It replaces bufio.Writer, which would
+// need one call per byte or per field.
 type blockWriter struct {
 	w   io.Writer
 	buf []byte
 	err error
 }
 
-// flush writes b out if it has no room for another message. It returns the buffer to append to.
+// flush writes b out if b has no room for another message. It returns the buffer to append to.
 func (o *blockWriter) flush(b []byte) []byte {
 	if cap(b)-len(b) >= maxMessageSize {
 		return b

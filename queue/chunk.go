@@ -2,7 +2,7 @@ package queue
 
 import "math"
 
-// A chunk's capacity is minChunk << class keys.
+// Chunks come in size classes, numbered from 0. A chunk has room for minChunk << class keys.
 const (
 	minChunk     = 8
 	maxChunk     = 256
@@ -11,13 +11,13 @@ const (
 	poolDepth = 64
 )
 
-// chunk is a sorted run of keys with their values, in a table.
+// chunk is one part of a table: a sorted run of keys with their values.
 type chunk[V comparable] struct {
 	base uint64   // keys are stored as offsets from base
 	keys []uint32 // ascending. Invariant: cap(keys) == cap(vals) == the size of a class
 	vals []V      // one value per key; zero if the key was deleted
 	live int      // keys not deleted. Invariant: > 0 while in a table
-	// Invariant: slot first is live, all before it are deleted.
+	// first is the first slot that is live. Invariant: all slots before it are deleted.
 	first int
 	epoch uint64 // the table's epoch at creation; a snapshot shares chunks of older epochs
 }
@@ -34,7 +34,7 @@ func (c *chunk[V]) push(key uint64, v V) {
 	c.live++
 }
 
-// pushLive appends the live keys of from, which are above all others.
+// pushLive appends the live keys of the chunk "from". They must be above all keys of c.
 func (c *chunk[V]) pushLive(from *chunk[V]) {
 	var zero V
 	for slot := from.first; slot < len(from.keys); slot++ {
@@ -44,8 +44,8 @@ func (c *chunk[V]) pushLive(from *chunk[V]) {
 	}
 }
 
-// search returns the first slot, deleted or not, whose key is at least key. Keys are usually
-// consecutive, so it tries slot key-base before a binary search. REQUIRES: key >= base.
+// search returns the first slot, deleted or not, whose key is at least the given key. Keys are usually
+// consecutive, so it tries the slot (key - c.base) before a binary search. REQUIRES: key >= c.base.
 func (c *chunk[V]) search(key uint64) int {
 	offset := key - c.base
 	n := len(c.keys)
@@ -90,7 +90,7 @@ func (c *chunk[V]) insert(slot int, key uint64, v V) {
 	c.first = min(c.first, slot)
 }
 
-// rebase lowers the base. REQUIRES: the last key still fits.
+// rebase lowers c.base. REQUIRES: the last key's offset from the new base still fits in 32 bits.
 func (c *chunk[V]) rebase(base uint64) {
 	for i := range c.keys {
 		c.keys[i] += uint32(c.base - base)
@@ -98,7 +98,7 @@ func (c *chunk[V]) rebase(base uint64) {
 	c.base = base
 }
 
-// advanceFirst restores the invariant of first after deletions.
+// advanceFirst moves c.first to the first live slot, after deletions.
 func (c *chunk[V]) advanceFirst() {
 	var zero V
 	for c.first < len(c.vals) && c.vals[c.first] == zero {

@@ -8,12 +8,13 @@ import "github.com/mirrormq/mirrormq/internal/entry"
 type Browsed struct {
 	Message
 	Redelivered bool
-	Unacked     bool  // a channel holds it
+	Unacked     bool  // a channel holds the message
 	EnqueuedAt  int64 // see Machine.EnqueuedAt
 }
 
-// Browse calls fn for a queue's messages in id order, starting at from, until fn returns false.
-// Browsing does not count as a delivery. Settling and dropped messages are skipped.
+// Browse calls fn for a queue's messages in id order, starting at the id "from", until fn returns
+// false. Browsing does not count as a delivery. Browse skips messages that are being settled or were
+// dropped.
 func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {
 	dq := d.open(q)
 	if dq == nil {
@@ -32,9 +33,9 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 	})
 }
 
-// Claim reserves the ready messages in ranges and returns them, so that the caller can move them
-// elsewhere. The caller then either proposes their Settle or calls Unclaim; until Unclaim they are
-// not delivered. REQUIRES: the ranges cover at most a few thousand messages.
+// Claim reserves the ready messages in the given ranges and returns them, so that the caller can move
+// them elsewhere. The caller then either proposes a Settle op for them or calls Unclaim. Claimed
+// messages are not delivered. REQUIRES: the ranges cover at most a few thousand messages.
 func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []entry.Range) {
 	d.removeInherited()
 	dq := d.open(q)

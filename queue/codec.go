@@ -15,7 +15,8 @@ const batchVersion = 1
 // Kind is the type of an op.
 type Kind uint8
 
-// The kinds of op. Their values are in the log: never change one. No release wrote 7 or 8.
+// The kinds of op. Their values are stored in the log, so never change one. No release has written
+// the values 7 and 8.
 const (
 	Enqueue Kind = 1 // put one message in one or more queues
 	Settle  Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
@@ -44,15 +45,16 @@ const (
 	Prioritized Kind = 16
 	// Drop permanently excludes messages from delivery.
 	Drop Kind = 17
-	// DeleteEmpty removes a queue in which nothing is ready.
+	// DeleteEmpty removes a queue if it has no ready messages.
 	DeleteEmpty Kind = 18
 	// UserProducerSequence is a ProducerSequence that also carries the producer's user.
 	UserProducerSequence Kind = 19
 	// Restored precedes an enqueue: the message comes from a backup. Batch.NextOp returns both as
 	// one Op with the enqueue's kind.
 	Restored Kind = 20
-	// Adopt creates a queue that is relocated here from another group. Relocated precedes the enqueue of each of
-	// its messages, like Restored. Arrived records that all messages are here. See arrival.go.
+	// Adopt creates a queue that is relocated here from another group. Relocated precedes the enqueue
+	// of each of the queue's messages, in the same way as Restored. Arrived records that all messages are
+	// here. See arrival.go.
 	Adopt     Kind = 21
 	Relocated Kind = 22
 	Arrived   Kind = 23
@@ -60,8 +62,9 @@ const (
 	Abandon Kind = 24
 	// Configure changes a queue's settings after a policy change. See policy.go.
 	Configure Kind = 25
-	// Die assigns sequences to messages that wait to be dead-lettered. DeadLetter precedes a dead
-	// letter's enqueue and carries its sequence. Batch.NextOp returns both as one Op with the enqueue's kind.
+	// Die assigns sequence numbers to messages that wait to be dead-lettered. DeadLetter precedes a dead
+	// letter's enqueue and carries that sequence number. Batch.NextOp returns the DeadLetter and the
+	// enqueue as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
 	// Depart says that a queue was relocated to another group, and that its messages follow.
@@ -79,27 +82,27 @@ func (k Kind) String() string {
 	return "invalid"
 }
 
-// AppendBatch appends the head of a batch whose submissions follow. now is the
-// leader's time in nanoseconds of the Unix epoch.
+// AppendBatch appends the head of a batch whose submissions follow. The argument "now" is the
+// leader's time in Unix nanoseconds.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
 }
 
-// AppendSubmission appends a submission to a batch: ops that were built with
-// the Append functions below, in order. session and seq make it idempotent:
-// a machine drops a submission whose seq is not above the session's last.
-// Session 0, the leader itself, is exempt from that check.
+// AppendSubmission appends a submission to a batch. A submission is a sequence of ops that were built
+// with the Append functions below. session and seq make it idempotent: a machine drops a submission
+// whose seq is not above the last seq of that session. Session 0, the leader itself, is exempt from
+// that check.
 func AppendSubmission(dst []byte, session entry.SessionID, seq uint64, ops []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(session))
 	dst = binary.AppendUvarint(dst, seq)
 	return varint.AppendBytes(dst, ops)
 }
 
-// AppendEnqueue appends an enqueue of one message to every queue named. The caller then
-// appends exactly contentSize bytes, the encoded entry.Content.
+// AppendEnqueue appends an op that enqueues one message in each of the given queues. The caller then
+// appends the encoded entry.Content, which must have exactly contentSize bytes.
 //
-// A queue that doesn't exist when the op is applied is ignored: RabbitMQ confirms a publish
-// to a queue that was deleted in the meantime. The result is Full if a queue refuses the
+// A queue that doesn't exist when the op is applied is ignored, because RabbitMQ also confirms a
+// publish to a queue that was deleted in the meantime. The result is Full if a queue refuses the
 // message; the other queues still get it.
 func AppendEnqueue(dst []byte, queues []entry.QueueID, contentSize int) []byte {
 	return appendEnqueue(append(dst, byte(Enqueue)), queues, contentSize)
@@ -113,10 +116,10 @@ func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.
 	return appendEnqueue(dst, queues, contentSize)
 }
 
-// AppendProducerSequence appends the producer and sequence of the enqueue that the caller appends
-// next. The message is enqueued once, however often and in whichever submission it is retried. A
-// sequence that is ProducerWindow or more below the producer's highest is refused with TooOld. A
-// publish that a full queue refuses is in none of its queues, and may be retried.
+// AppendProducerSequence appends the producer and sequence number of the enqueue that the caller
+// appends next. The message is enqueued only once, no matter how often it is retried, or in which
+// submission. A sequence number that is at least ProducerWindow below the producer's highest is refused
+// with TooOld. If a full queue refuses the publish, it is in none of its queues, and may be retried.
 //
 // A producer is identified by vhost, user and name. Release 0.1.0 omits the user: see doc.go.
 //
@@ -135,9 +138,9 @@ func AppendProducerSequence(dst []byte, vhost, user string, producer []byte, seq
 	return binary.AppendUvarint(dst, sequence)
 }
 
-// AppendPriority appends the priority of the message that the caller enqueues next. It comes
-// after AppendProducerSequence. Without it a message has priority 0. Queues without
-// priorities ignore it.
+// AppendPriority appends the priority of the message that the caller enqueues next. Call it after
+// AppendProducerSequence. Without this op, a message has priority 0. Queues without priorities ignore
+// the op.
 func AppendPriority(dst []byte, priority uint8) []byte {
 	return append(dst, byte(Prioritized), priority)
 }
@@ -156,8 +159,8 @@ func AppendSettle(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Settle, q), ranges)
 }
 
-// AppendRequeue appends a requeue: each message keeps its place, its delivery
-// count grows by one, and it is redelivered from then on.
+// AppendRequeue appends a requeue: each message keeps its place, its delivery count grows by one,
+// and it is marked as redelivered from then on.
 func AppendRequeue(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Requeue, q), ranges)
 }
@@ -182,8 +185,9 @@ func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []by
 	return appendRanges(appendOp(dst, DeleteEmpty, q), notReady)
 }
 
-// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in except.
-// Dispatcher.PurgeArguments returns both arguments. The result has the number of messages removed.
+// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in the ranges
+// "except". Dispatcher.PurgeArguments returns both arguments. The result has the number of messages
+// removed.
 func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Purge, q), uint64(upto))
 	return appendRanges(dst, except)
