@@ -2,16 +2,16 @@ package log
 
 import "encoding/binary"
 
-// batch encodes the records of one group commit, and assigns their places. A segment ends with the
-// record that brings it to the segment size.
+// batch encodes the records of one group commit, and assigns each a segment and an offset. A segment
+// ends with the record that makes it reach the segment size.
 type batch struct {
 	limit int64  // segment size in bytes
 	bytes []byte // the records with their length prefixes, as they are written
 	rolls []roll // the segments that this batch begins
 
-	// The place of the next record. It carries over to the next batch.
+	// The position of the next record. It carries over to the next batch.
 	segment  uint32 // segment.id
-	first    uint64 // segment.first
+	first    uint64 // segment.first: the sequence number of the segment's first record
 	offset   int64
 	sequence uint64
 }
@@ -22,8 +22,8 @@ type roll struct {
 	first uint64 // segment.first
 }
 
-// add encodes a record, sets its size and offset, and returns the id of its segment. The write path
-// copies the payload only here.
+// add encodes a record, sets its size and offset, and returns the id of its segment. This is the
+// only place where the write path copies the payload.
 func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	r.size = headerSize + int64(len(payload))
 	r.offset = b.offset + int64(prefixLen(r.size))

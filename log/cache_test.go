@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// wantOnDisk cuts the power, and checks that the log then has the entries from first to last.
+// wantOnDisk simulates a power failure, and checks that the log then has the entries [first, last].
 func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	t.Helper()
 	dir := t.TempDir()
@@ -25,7 +25,8 @@ func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	}
 }
 
-// failures lists the segment fsyncs that can fail. Each function matches the failing step.
+// failures lists the fsyncs of segments that can fail. Each function reports whether a step of the
+// fake disk is that fsync.
 var failures = map[string]func(step, path string) bool{
 	"an fsync": func(step, path string) bool {
 		return step == "sync" && strings.Contains(path, segmentsName)
@@ -36,7 +37,8 @@ var failures = map[string]func(step, path string) bool{
 	},
 }
 
-// stoppedBy creates a log and stops it by failing a step. Only entries 1 to last were acknowledged.
+// stoppedBy creates a log and stops it by making a step fail. Only the entries [1, last] were
+// acknowledged.
 func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last uint64) {
 	t.Helper()
 	d = newDisk(t, t.TempDir())
@@ -60,8 +62,8 @@ func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last 
 	return d, last
 }
 
-// After a failed fsync, the next process finds entries in the cache that are not on the disk. Every
-// entry that it would report to a leader must be on the disk.
+// After a failed fsync, the next process finds entries in the page cache that are not on the disk.
+// Every entry that this process would report to a leader must be on the disk.
 func TestOpenMakesEntriesDurableAfterAFailedFsync(t *testing.T) {
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +100,7 @@ func TestAFailedOpenAfterAFailedFsyncLosesNothing(t *testing.T) {
 				if err == nil {
 					mustClose(t, l)
 				} else if !errors.Is(err, errInjected) {
-					t.Fatal(err)
+					t.Fatalf("open returned %v, want nil or the injected error", err)
 				}
 				l = openOn(t, d, Options{})
 				_, last, _ := l.Bounds(1)
@@ -115,7 +117,8 @@ func TestAFailedOpenAfterAFailedFsyncLosesNothing(t *testing.T) {
 	}
 }
 
-// Segments must not be dropped because of a front record that never reached the disk.
+// A front record marks where the log begins, so that older segments can be dropped. They must not
+// be dropped because of a front record that never reached the disk.
 func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{SlackBytes: 4 * small})
@@ -158,7 +161,8 @@ func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 	wantOnDisk(t, d, 1, 1)
 }
 
-// The fsync of the closing record fails, and the record spans two pages.
+// The closing record is the record that Close writes last. Here it spans two pages, and its fsync
+// fails.
 func TestOpenRewritesTheClosingRecord(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	o := Options{SegmentBytes: 16 * small, Fsync: Never} // Nothing is preallocated after the records.
@@ -180,7 +184,7 @@ func TestOpenRewritesTheClosingRecord(t *testing.T) {
 		return nil
 	})
 	if err := l.Close(); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("Close = %v, want the injected error", err)
 	}
 	d.hook(nil)
 	if l, err = open(d.dir, Options{SegmentBytes: 16 * small}, d); err != nil {
@@ -200,7 +204,7 @@ func TestOpenRewritesTheClosingRecord(t *testing.T) {
 }
 
 // A process dies after it begins a segment, before the segment's name is durable. The next process
-// then writes the previous segment's side index.
+// then writes the previous segment's side index (the file that lists the segment's records).
 func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{})
@@ -220,7 +224,7 @@ func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 		named = named || step == "syncdir" && path == wal
 		if filepath.Dir(path) == index {
 			if made++; !named {
-				t.Errorf("%s %s comes before the directory sync: a power failure now would leave the log with a missing segment", step, path)
+				t.Errorf("the step %s on %s comes before the directory sync: a power failure now would leave the log with a missing segment", step, path)
 			}
 		}
 		return nil

@@ -8,8 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// catalog is the log's index in memory: the segments, and the place of each group's entries. It
-// does no I/O and is not safe for concurrent use: once the log is open, Log.mu guards it.
+// catalog is the log's index in memory: the segments, and the place (segment and offset) of each
+// group's entries. It does no I/O and is not safe for concurrent use: once the log is open, Log.mu
+// guards it.
 type catalog struct {
 	dir      string // holds the segments
 	groups   map[entry.GroupID]*group
@@ -17,7 +18,9 @@ type catalog struct {
 	disk     int64      // bytes of all segments
 	live     int64      // bytes of records that compaction keeps
 	entries  int64
-	front    uint64 // the sequence that the newest front record names
+	// The field "front" is the sequence number at which the log begins: the segments before it are
+	// dropped. The value comes from the newest record of kindFront.
+	front uint64
 }
 
 func newCatalog(dir string) *catalog {
@@ -54,7 +57,7 @@ func (c *catalog) addSegment(first uint64) *segment {
 
 func (c *catalog) tail() *segment { return c.segments[len(c.segments)-1] }
 
-// segment returns a segment by id, nil if it was dropped.
+// segment returns the segment with the given id, or nil if it was dropped.
 func (c *catalog) segment(id uint32) *segment {
 	if k := int64(id) - int64(c.segments[0].id); k >= 0 && k < int64(len(c.segments)) {
 		return c.segments[k]
@@ -71,7 +74,8 @@ func (c *catalog) grow(r record) (sequence uint64) {
 	return s.first + s.count - 1
 }
 
-// apply adds a record to the end of the newest segment and updates the catalog by its kind.
+// apply adds a record to the end of the newest segment and updates the catalog according to the
+// record's kind.
 func (c *catalog) apply(r record) {
 	sequence, s := c.grow(r), c.tail()
 	switch r.kind {
@@ -82,13 +86,16 @@ func (c *catalog) apply(r record) {
 		}
 		g.known = true
 		if r.kind == kindEntry {
-			// Below the floor, a newer record replaces only the entry with the same index. It discards no
-			// others, because every index up to the floor has a record of its own.
+			// An entry discards the group's entries from its own index on, but only those above the floor
+			// (the position of the group's checkpoint). Up to the floor, it replaces only the entry with
+			// the same index. That is enough: every later index up to the floor has a newer record of its
+			// own, and that record replaces the outdated entry.
 			c.discard(g, max(r.index, g.floor.Index+1))
 		}
 		c.place(g, r, s)
 	case kindRefill:
-		// The entry is committed, so only Forget discards it; other replacements don't.
+		// A refilled entry comes from another broker and is committed. So only Forget discards it; a
+		// checkpoint that replaces the group's log does not.
 		g := c.group(r.group)
 		switch {
 		case sequence < forgottenBefore(g.replaced):
@@ -112,7 +119,7 @@ func (c *catalog) apply(r record) {
 	}
 }
 
-// isAt reports whether entry i of a group lies at a place.
+// isAt reports whether entry i of a group is stored at the given place.
 func (c *catalog) isAt(id entry.GroupID, i uint64, at place) bool {
 	return c.rewriteKind(id, i, at) != 0
 }
@@ -133,7 +140,7 @@ func (c *catalog) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	return 0
 }
 
-// place sets the place of one of the group's own entries to record r in s.
+// place records that one of the group's own (not refilled) entries is stored as record r in s.
 func (c *catalog) place(g *group, r record, s *segment) {
 	c.put(&g.places, r, s)
 	if r.index > g.floor.Index {
@@ -142,7 +149,7 @@ func (c *catalog) place(g *group, r record, s *segment) {
 	}
 }
 
-// put sets the place of an entry in x to record r in s.
+// put records in the index x that an entry is stored as record r in s.
 func (c *catalog) put(x *index, r record, s *segment) {
 	p := place{segment: s.id, offset: uint32(r.offset), size: uint32(r.size)}
 	if old := x.find(r.index); old != nil {
@@ -197,7 +204,7 @@ func (c *catalog) release(g *group, i uint64) {
 }
 
 // raiseFloor raises the floor to the given position and removes the released entries below it.
-// O(entries passed). REQUIRES: at is not below the floor.
+// O(entries passed). REQUIRES: the position is not below the floor.
 func (c *catalog) raiseFloor(g *group, at entry.Position) {
 	for i := g.floor.Index + 1; i <= min(at.Index, g.last); i++ {
 		if p := g.places.find(i); p != nil && p.released {
@@ -210,8 +217,8 @@ func (c *catalog) raiseFloor(g *group, at entry.Position) {
 	g.trimTerms()
 }
 
-// due reports whether the oldest segment should be compacted. The bound is disk <= 2 ×
-// live + slack; compaction begins below it.
+// due reports whether the oldest segment should be compacted. Compaction must keep c.disk at or
+// below 2 × c.live + slack. To keep that promise, it begins before c.disk reaches that size.
 func (c *catalog) due(slack int64) bool {
 	if len(c.segments) < 2 {
 		return false
@@ -222,7 +229,7 @@ func (c *catalog) due(slack int64) bool {
 	return c.disk > c.live+c.live*3/4+slack*3/4
 }
 
-// dropFront removes the oldest segment. REQUIRES: it has no live entry and is not the
+// dropFront removes the oldest segment. REQUIRES: the segment has no live entry and is not the
 // newest.
 func (c *catalog) dropFront() {
 	c.disk -= c.segments[0].size

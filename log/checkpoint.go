@@ -40,8 +40,9 @@ func checkpointName(g entry.GroupID, at entry.Position) string {
 }
 
 // Checkpoint writes a group's state at a position to a file (checksum, fsync, rename, fsync of the
-// directory), raises the group's floor to that position, and removes the previous checkpoint. It
-// blocks on the write callback and on the disk, so call it from a background goroutine.
+// directory) and removes the previous checkpoint. The position becomes the group's floor: entries
+// up to it are no longer replayed. Checkpoint blocks on the write callback and on the disk, so call
+// it from a background goroutine.
 //
 // A checkpoint beyond the log's last entry, or with another term than the entry at its
 // index, replaces the group's log:
@@ -96,9 +97,9 @@ func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	return nil
 }
 
-// replaceLog completes a checkpoint that replaces the group's log. It blocks compaction: a copy of
-// a replaced entry would get a sequence that the replacement does not cover, and the entry would
-// reappear at the next Open.
+// replaceLog completes a checkpoint that replaces the group's log. It blocks compaction meanwhile.
+// If compaction copied a replaced entry, the copy would get a sequence number that the replacement
+// does not cover, and the entry would reappear at the next Open.
 func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	l.compactor.compacting.Lock()
 	defer l.compactor.compacting.Unlock()
@@ -126,9 +127,10 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	}})
 }
 
-// replacementFor decides whether a checkpoint at a position continues the group's log. If not, the
-// last element of replaced describes the records that this checkpoint replaces. The other elements
-// are earlier replacements. Each checkpoint repeats them while their records may still be on disk.
+// replacementFor decides whether a checkpoint at a position continues the group's log. If it does
+// not, the last element of the result "replaced" describes the records that this checkpoint
+// replaces. The other elements are earlier replacements. Each checkpoint repeats an earlier
+// replacement as long as the replaced records may still be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -349,8 +351,9 @@ func (l *Log) removeCheckpoints(id entry.GroupID, keep string) error {
 }
 
 // loadCheckpoints sets each group's floor from its newest valid checkpoint. It skips a damaged
-// checkpoint: if the log can't do without it, loading the log reports a missing entry. That check
-// would not notice a lost checkpoint from Forget, so damage to one is an error.
+// checkpoint. That is safe: if the log needs the checkpoint, loading the log later reports a missing
+// entry. But that later check would not notice the loss of a checkpoint that Forget wrote, so damage
+// to such a checkpoint is an error.
 func (r *recovery) loadCheckpoints() error {
 	names, err := os.ReadDir(filepath.Join(r.dir, checkpointsName))
 	if err != nil {

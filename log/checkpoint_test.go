@@ -18,7 +18,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 	mustCheckpoint(t, l, 1, 2, 12, "second")
 	for range 2 {
 		if l.Floor(1) != at(2, 12) {
-			t.Fatalf("the floor is %v, want 2/12", l.Floor(1))
+			t.Fatalf("the floor is %v, want 2/12 (term/index)", l.Floor(1))
 		}
 		first, last, ok := l.Bounds(1)
 		if first.Index != 13 || last != at(2, 12) || !ok {
@@ -28,7 +28,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 			t.Fatalf("Term = %d, %v, want 2", term, err)
 		}
 		if _, err := l.Term(1, 11); !errors.Is(err, ErrNotFound) {
-			t.Fatal(err)
+			t.Fatalf("Term below the floor returned %v, want ErrNotFound", err)
 		}
 		wantCheckpoint(t, l, 1, 2, 12, "second")
 		wantEntry(t, l, 1, 1, 3, 30) // This entry was not released.
@@ -36,7 +36,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 		l = mustOpen(t, dir, Options{})
 	}
 	if err := l.Checkpoint(1, at(1, 7), writeNothing); err == nil {
-		t.Fatal("the floor was lowered")
+		t.Fatal("a checkpoint below the floor was accepted, want an error")
 	}
 	if err := l.Checkpoint(1, at(3, 12), writeNothing); err == nil {
 		t.Fatal("a checkpoint at the floor with a different term was accepted")
@@ -56,7 +56,7 @@ func TestACheckpointThatFailsChangesNothing(t *testing.T) {
 		_, _ = w.Write(make([]byte, 1<<20))
 		return errInjected
 	}); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("Checkpoint with a failing callback = %v, want the injected error", err)
 	}
 	for _, fail := range []string{"sync", "rename"} {
 		f.hook(func(step, _ string) error {
@@ -95,7 +95,7 @@ func TestADamagedCheckpointIsNeverReturned(t *testing.T) {
 		b[checkpointHeaderSize] ^= 1
 		mustWrite(t, filepath.Join(from, path), b)
 		if _, _, err := l.OpenCheckpoint(1); !errors.Is(err, ErrDamaged) {
-			t.Fatal(err)
+			t.Fatalf("OpenCheckpoint = %v, want ErrDamaged", err)
 		}
 		mustWrite(t, filepath.Join(from, path), whole)
 	})
@@ -110,7 +110,7 @@ func TestADamagedCheckpointIsNeverReturned(t *testing.T) {
 			mustWrite(t, filepath.Join(dir, path), b)
 			report, err := Verify(dir)
 			if err != nil || len(report.Damaged) == 0 {
-				t.Fatalf("byte %d %s: Verify = %+v, %v, want damage", k, name, report, err)
+				t.Fatalf("with byte %d %s, Verify = %+v, %v, want damage", k, name, report, err)
 			}
 			// The log still has all entries, so it is replayed from the start.
 			l := mustOpen(t, dir, Options{})
@@ -168,7 +168,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 				wantEntry(t, l, 1, 1, 4, 200) // This entry is committed, so it is kept.
 				for i := uint64(5); i <= 20; i++ {
 					if _, err := l.Read(1, i, nil); !errors.Is(err, ErrNotFound) {
-						t.Fatalf("entry %d: %v, want ErrNotFound", i, err)
+						t.Fatalf("reading entry %d returned %v, want ErrNotFound", i, err)
 					}
 				}
 			}
@@ -183,7 +183,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 			l = mustOpen(t, dir, Options{})
 			wantLast(t, l, 1, to.term, to.index+3)
 			if _, err := l.Read(1, 20, nil); !errors.Is(err, ErrNotFound) {
-				t.Fatal(err)
+				t.Fatalf("reading a replaced entry returned %v, want ErrNotFound", err)
 			}
 			mustClose(t, l)
 			// A crash between any two steps leaves either the old log or the new one.
@@ -215,8 +215,8 @@ func TestInstallingACheckpointCreatesTheGroup(t *testing.T) {
 	}
 }
 
-// In one batch, compaction copies an entry and a conflicting append discards it. If the copy came
-// second, the entry would reappear at the next Open.
+// In one batch, compaction copies an entry and a conflicting append discards that entry. If the copy
+// were written after the append, the entry would reappear at the next Open.
 func TestCompactionDoesNotRestoreADiscardedEntry(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})

@@ -19,8 +19,9 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	}
 	if rolled {
 		// Without this sync, a power failure could lose a new segment's name, and with it all its
-		// records. The sync must finish before the compactor can save the previous segment's side index:
-		// Open treats a side index without a later segment as proof that segments are missing.
+		// records. The sync must finish before the compactor can save the previous segment's side index
+		// (the file that lists that segment's records). Open treats a side index without a later segment
+		// as proof that segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -65,7 +66,7 @@ func (w *writer) write() error {
 	return w.preallocate()
 }
 
-// openTail opens or creates the newest segment, whose records end at offset written.
+// openTail opens or creates the newest segment. Its records end at the offset "written".
 func (w *writer) openTail(path string, written int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, filePerms)
 	if err != nil {
@@ -171,8 +172,8 @@ func (w *writer) reset() {
 	w.mustSync = false
 }
 
-// finish writes the deferred commit indexes, and a synced record after the last batch. That record
-// lets Open distinguish damage to the batch from a torn tail.
+// finish writes the deferred commit indexes, and a record of kindSynced after the last batch. That
+// record lets Open distinguish damage to the batch from a torn tail.
 func (w *writer) finish() {
 	defer func() { _ = w.tail.Close() }() // The file is still open only if the log has failed.
 	if w.log.failure.get() != nil {

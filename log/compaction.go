@@ -12,17 +12,19 @@ import (
 )
 
 const (
-	// maxUnsaved bounds the side indexes that wait to be written.
+	// maxUnsaved bounds the number of side indexes that wait to be written. A side index is a file
+	// that lists the records of one sealed segment.
 	maxUnsaved = 64
 	// pieceBytes is how much compaction copies with one group commit. It is small, so that it barely
 	// delays the appends in the same commit.
 	pieceBytes = 256 << 10
-	// nearBoundPieceBytes replaces pieceBytes while disk usage is close to its bound. Batches of
-	// appends are then limited to nearBoundBatchBytes, so that compaction outpaces the appends.
+	// nearBoundPieceBytes replaces pieceBytes while disk usage is close to its bound, which is twice
+	// the live bytes plus Options.SlackBytes. Batches of appends are then limited to
+	// nearBoundBatchBytes, so that compaction outpaces the appends.
 	nearBoundPieceBytes = 2 << 20
 	// maxDrop bounds the segments that are dropped at once.
 	maxDrop = 64
-	// maxStall bounds how long a group commit waits for compaction while the disk is
+	// maxStall limits how long a group commit waits for compaction while disk usage is
 	// above its bound.
 	maxStall = 50 * time.Millisecond
 )
@@ -31,9 +33,9 @@ const (
 // records of the oldest segment, hands them to the writer in pieces, and then drops the
 // segment.
 //
-// It drops only the oldest segment, for three reasons. First, tidwall/wal tolerates that. Second, a
-// record never outlives a later record that discards it. Third, a segment that is missing anywhere
-// else is then known to be damage.
+// It always drops segments oldest first, for three reasons. First, tidwall/wal tolerates missing
+// segments at the front. Second, a record never outlives a later record that discards it. Third, a
+// segment that is missing anywhere but at the front is then known to be damage.
 type compactor struct {
 	log       *Log
 	wake      chan struct{} // cap 1
@@ -101,8 +103,8 @@ func (m *compactor) run() {
 	}
 }
 
-// saveIndexes writes the side indexes of sealed segments. If one can't be written,
-// opening the log builds it again.
+// saveIndexes writes the side indexes of sealed segments. If a side index can't be written, the next
+// Open rebuilds it.
 func (m *compactor) saveIndexes() {
 	mu := &m.log.mu
 	mu.Lock()
@@ -145,7 +147,8 @@ func (m *compactor) checkDueLocked() bool {
 }
 
 // compactOldest copies the live entries of the oldest segment to the end of the log. It then drops
-// that segment and the dead segments that follow it, after recording the drop in a front record.
+// that segment and the directly following segments that have no live entries. Before it drops them,
+// it writes a record of kindFront that says where the log now begins.
 func (m *compactor) compactOldest() error {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
@@ -186,8 +189,8 @@ func (m *compactor) oldest() (*segment, int64) {
 	return s, s.live
 }
 
-// deadFront returns the oldest segments without a live entry, at most maxDrop, and the
-// segment after them.
+// deadFront returns the oldest segments that have no live entry, at most maxDrop of them. It also
+// returns the segment after them.
 func (m *compactor) deadFront() (dead []*segment, next *segment) {
 	m.log.mu.RLock()
 	defer m.log.mu.RUnlock()

@@ -11,8 +11,8 @@ import (
 const noCopyOnWrite = 0x00800000
 
 // avoidCopyOnWrite turns off btrfs' copy-on-write for new files in dir. Otherwise overwriting
-// preallocated bytes takes new space, and acks can't be written on a full disk. This also turns off
-// btrfs' checksums, but records have their own.
+// preallocated bytes takes new space, and acks can't be written on a full disk. Turning it off also
+// turns off btrfs' checksums, but records have their own checksums.
 func avoidCopyOnWrite(dir string) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil || stat.Type != unix.BTRFS_SUPER_MAGIC {

@@ -36,6 +36,6 @@ func TestDescribeSummarizesTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Describe(dir); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a log without its incarnation: %v, want ErrDamaged", err)
+		t.Errorf("Describe of a log without its incarnation file returned %v, want ErrDamaged", err)
 	}
 }

@@ -8,19 +8,21 @@
 //
 // # Terms
 //
-//	entry        a raft entry, identified by (group, index) and not by its place
-//	floor        the position of a group's checkpoint. Entries up to it are not replayed; of
-//	             these the log keeps only entries with live bodies
-//	live         an entry above the floor, or one that is not released: the state machine
-//	             still needs its body
+//	entry        a raft entry, identified by (group, index) and not by its place in a segment
+//	floor        the position of a group's checkpoint. Entries up to it are not replayed, and
+//	             the log keeps them only while they are live
+//	live         said of an entry that is above the floor, or that is not released because the
+//	             state machine still needs its body
+//	sequence     the number of a record, counted over all groups and segments
+//	sealed       said of a segment that is full and is no longer written
 //	group commit one write and one fsync for all pending appends
 //
 // # Life of an entry
 //
-//  1. Append queues it. The writer writes all pending appends as one batch, and syncs.
+//  1. Append queues the entry. The writer writes all pending appends as one batch, and syncs.
 //     Then Done is called.
-//  2. Release marks its body as no longer needed.
-//  3. Checkpoint raises the floor past it. If it is released, it is now dead.
+//  2. Release marks the entry's body as no longer needed.
+//  3. Checkpoint raises the floor past the entry. If the entry is released, it is now dead.
 //  4. Compaction copies the live entries of the oldest segment to the end of the log. It then drops
 //     the segment, and with it the dead entries.
 //
@@ -36,8 +38,8 @@
 //
 // # Record
 //
-// A segment is tidwall/wal's binary format: uvarint length and record, without gaps. Our
-// record, integers little-endian:
+// A segment has tidwall/wal's binary format: each record follows its length, a uvarint, and there
+// are no gaps. A record has this layout, with little-endian integers:
 //
 //	 0        4      5       9      17      25
 //	+--------+------+-------+-------+-------+------------+
@@ -45,15 +47,17 @@
 //	| 4      | 1    | 4     | 8     | 8     | the rest   |
 //	+--------+------+-------+-------+-------+------------+
 //
-// The low four bits of kinds are the record's kind. The high four are raft's entry type, which is 0
-// in records that predate the field:
+// The low four bits of the byte "kinds" are the record's kind. The high four are raft's entry type,
+// which is 0 in records that were written before the type was stored. The kinds are:
 //
-//	kind 1 entry       a raft entry; discards the group's older entries from index on
-//	kind 2 rewritten   an entry that compaction copied; only changes its place. `mirrormq log
-//	                   inspect` prints it as "moved"
-//	kind 3 hard state  term, index = commit, payload = 8 bytes vote; the newest counts
-//	kind 4 synced      all records before it were synced before it was written
-//	kind 5 front       index = sequence; the segments before that one are dropped
+//	kind 1 entry       a raft entry; discards the group's older entries from its index on
+//	kind 2 rewritten   an entry that compaction copied; only the entry's place changes.
+//	                   `mirrormq log inspect` prints it as "moved"
+//	kind 3 hard state  raft's term, commit index and vote. The field "index" holds the commit
+//	                   index, and the payload is the vote (8 bytes). The newest record counts
+//	kind 4 synced      all earlier records were synced before this record was written
+//	kind 5 front       the field "index" holds the sequence at which the log begins; the
+//	                   segments before that sequence are dropped
 //	kind 6 refill      an entry from another broker, for a future checkpoint; it belongs to
 //	                   the group once the floor has reached it
 //
@@ -66,13 +70,16 @@
 // # Side index
 //
 // Each sealed segment has a side index of about 3 bytes per record, so that Open does not need to
-// read the segments:
+// read the segments. The numbers after the field names are sizes in bytes:
 //
 //	"MQIDX" 0 0 1 | first sequence 8 | records 8 | segment bytes 8 | records … | crc32c 4
 //
-//	record: tag 1 | group, unless as before | index, unless the one after |
-//	        term, unless as before | payload length (hard state: vote)       uvarints
+//	record: tag 1 | group | index | term | payload length (for a hard state: the vote)
 //	tag:    kind + 0x08 same group + 0x10 next index + 0x20 same term
+//
+// The fields after the tag are uvarints. The tag's flags say which fields are omitted: the group or
+// the term if it is the same as in the previous record, and the index if it is the previous index
+// plus one.
 //
 // A side index that is missing or damaged, or does not match its segment's size, is rebuilt from
 // the segment.
@@ -83,11 +90,12 @@
 //	replaced from 8 | replaced before 8 | … | state bytes 8 | crc32c 4
 //
 // The CRC covers everything before it. A checkpoint that does not continue the group's log replaces
-// that log: records with sequence < before and index >= from no longer belong to the group, except
-// for refill records. The two numbers are stored in the file so that one rename applies both the
-// checkpoint and the replacement. Later checkpoints repeat the pair, and may add others, while such
-// records may be on disk. Zeros mean that nothing is replaced. refill.go explains how the log gets
-// the bodies that such a checkpoint refers to.
+// that log. A record then no longer belongs to the group if its sequence is below "replaced before"
+// and its index is at least "replaced from", unless it is a refill record. The two numbers are
+// stored in the file so that one rename applies both the checkpoint and the replacement. As long as
+// replaced records may be on disk, later checkpoints repeat the pair, and may add other pairs. Zeros
+// mean that nothing is replaced. refill.go explains how the log gets the bodies that such a
+// checkpoint refers to.
 //
 // To forget a group, the log writes a checkpoint at index 0 without a state. It replaces everything
 // from index 0 on, including refill records and the commit index of hard states. All later
@@ -95,24 +103,24 @@
 //
 // # Torn tails and damage
 //
-// A segment is synced before the next one begins, and after each fsync a synced record is
-// written before anything else. So an invalid record is one of these:
+// A segment is synced before the next one begins. After each fsync, a record of the kind "synced" is
+// written before anything else. So the meaning of an invalid record depends on where it is:
 //
-//	in the newest segment, no synced   a torn tail. It was never confirmed, and is cut off with
-//	record after it                    any valid records after it. Preallocated bytes look the
-//	                                   same (preallocate.go)
-//	anywhere else                      damage: it was durable once
+//   - In the newest segment, with no "synced" record after it, it is a torn tail. It was never
+//     confirmed, and is cut off with any valid records after it. Preallocated bytes look the same
+//     (preallocate.go).
+//   - Anywhere else it is damage, because it was durable once.
 //
 // For damage, Open returns a *DamagedError with the file and offset. It also returns one if
-//   - a segment is missing: at the front, in the middle, or at the end, which a side index
-//     reveals
+//   - a segment is missing at the front, in the middle, or at the end (a side index without a
+//     later segment reveals the last case)
 //   - an entry is missing between a group's floor and its last entry
 //   - a group's log ends before its commit
 //   - the incarnation is missing
 //   - a checkpoint that forgets a group is damaged.
 //
-// Opening does not read the payloads of sealed segments. Read, compaction and Verify find
-// damage there.
+// Open does not read the payloads of sealed segments. Damage to those payloads is found by Read,
+// by compaction or by Verify.
 //
 // Open reads from the page cache, which after a failed fsync may hold data that the disk lacks. So
 // unless the log was closed cleanly, Open copies the newest segment to a new file, syncs it and
@@ -120,11 +128,11 @@
 //
 // # Compaction
 //
-// Compaction keeps disk usage below twice the live bytes plus a constant. One old message never
-// blocks it. It works on the oldest segment:
+// Compaction keeps disk usage below twice the live bytes plus a constant. A single old message
+// cannot prevent that. Compaction works on the oldest segment:
 //
 //  1. The writer appends the live entries as rewritten records, in small pieces, and syncs them.
-//  2. It appends the segment's current hard states and a front record, and syncs them.
+//  2. The writer appends the segment's current hard states and a front record, and syncs them.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
 // After a crash between any two steps the log opens with the same entries.
@@ -132,7 +140,8 @@
 // # The role of tidwall/wal
 //
 // The library defines the format of DIR/wal, and its public API reads every record of a closed log.
-// Open checks the recovered segments with it, and continues at the sequence that it reports.
+// Open uses the library to check the recovered segments, and continues at the sequence that the
+// library reports.
 //
 // This package writes and reads the records itself (batch.go, commit.go, read.go). The library's
 // writer can't preallocate, copies each record twice and keeps the newest segment in memory. Its

@@ -18,7 +18,7 @@ func wantStopped(t *testing.T, l *Log, want error) {
 	t.Helper()
 	<-l.Failed()
 	if !errors.Is(l.Err(), want) {
-		t.Fatalf("stopped with %v, want %v", l.Err(), want)
+		t.Fatalf("the log stopped with %v, want %v", l.Err(), want)
 	}
 	for range 2 {
 		if err := await(l, Append{Group: 1, Entries: entries(1, 1, 3, 1, 9)}); !errors.Is(err, want) {
@@ -47,7 +47,7 @@ func TestAFailedWriteIsFinal(t *testing.T) {
 		return nil
 	})
 	if err := await(l, Append{Group: 1, Entries: entries(1, 1, 2, 1, 9)}); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("the append returned %v, want the injected error", err)
 	}
 	wantStopped(t, l, errInjected)
 	l = mustOpen(t, l.dir, Options{})
@@ -68,7 +68,7 @@ func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 		return nil
 	})
 	if err := await(l, Append{Group: 1, Entries: entries(1, 1, 2, 1, 9)}); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("the append returned %v, want the injected error", err)
 	}
 	wantStopped(t, l, errInjected)
 	if syncs != 1 {
@@ -98,7 +98,7 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 				t.Fatalf("%v: the append returned %v, want ErrInvalidAppend", g, err)
 			}
 			if err := l.Close(); !errors.Is(err, ErrInvalidAppend) {
-				t.Fatal(err)
+				t.Fatalf("Close = %v, want ErrInvalidAppend", err)
 			}
 		})
 	}
@@ -199,12 +199,12 @@ func TestPendingReportsWhenTheDiskStalled(t *testing.T) {
 	after := time.Now()
 	first, _, ok := l.Pending()
 	if !ok || first.Before(before) || first.After(after) {
-		t.Fatalf("pending since %v (%v), want a time between %v and %v", first, ok, before, after)
+		t.Fatalf("Pending reports work since %v (ok: %v), want a time between %v and %v", first, ok, before, after)
 	}
 	release <- struct{}{}
 	<-syncing // the second append's fsync
 	if second, _, ok := l.Pending(); !ok || second.Before(after) {
-		t.Fatalf("pending since %v (%v), want no earlier than %v", second, ok, after)
+		t.Fatalf("Pending reports work since %v (ok: %v), want no earlier than %v", second, ok, after)
 	}
 	close(release)
 	wg.Wait()
@@ -222,7 +222,7 @@ func TestTheQueueTracksTheWritersLastProgress(t *testing.T) {
 			t.Helper()
 			since, slow, ok := q.pending()
 			if ok != (seconds >= 0) || ok && (since.Sub(began) != time.Duration(seconds)*time.Second || slow != slowest) {
-				t.Fatalf("pending since %v (ok: %v) with slowest %v, want pending since second %d with slowest %v", since.Sub(began), ok, slow, seconds, slowest)
+				t.Fatalf("work is pending since %v (ok: %v) and the longest stall is %v, want pending since second %d and a longest stall of %v", since.Sub(began), ok, slow, seconds, slowest)
 			}
 		}
 		push := func() {
@@ -247,7 +247,8 @@ func TestTheQueueTracksTheWritersLastProgress(t *testing.T) {
 	})
 }
 
-// Heavy load makes a disk slow, and the queue tolerates that for a while.
+// Heavy load makes a disk slow. The queue remembers the longest recent stall for a while, so that
+// such slowness is tolerated.
 func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1<<20, 100)
@@ -265,17 +266,17 @@ func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 		write(200 * time.Millisecond)
 		write(10 * time.Millisecond)
 		if got := slowest(); got < 190*time.Millisecond || got > 200*time.Millisecond {
-			t.Errorf("slowest is %v after stalls of 200 and 10 ms, want 190 to 200 ms", got)
+			t.Errorf("the longest remembered stall is %v after stalls of 200 and 10 ms, want 190 to 200 ms", got)
 		}
 		for range 2000 {
 			write(10 * time.Millisecond)
 		}
 		if got := slowest(); got > 50*time.Millisecond {
-			t.Errorf("slowest is %v after 20 s of 10 ms stalls, want at most 50 ms", got)
+			t.Errorf("the longest remembered stall is %v after 20 s of 10 ms stalls, want at most 50 ms", got)
 		}
 		write(time.Minute)
 		if got := slowest(); got != maxSlowest {
-			t.Errorf("slowest is %v after a stall of a minute, want maxSlowest", got)
+			t.Errorf("the longest remembered stall is %v after a stall of a minute, want maxSlowest", got)
 		}
 	})
 }
@@ -325,16 +326,16 @@ func TestAClosedLogReturnsErrClosed(t *testing.T) {
 	mustClose(t, l)
 	mustClose(t, l)
 	if err := await(l, Append{Group: 1, Entries: entries(1, 1, 2, 1, 9)}); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("the append returned %v, want ErrClosed", err)
 	}
 	if err := l.Checkpoint(1, at(1, 7), writeNothing); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("Checkpoint beyond the last entry = %v, want ErrClosed", err)
 	}
 	if err := l.Checkpoint(1, at(1, 1), writeNothing); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("Checkpoint at the last entry = %v, want ErrClosed", err)
 	}
 	if _, err := l.Read(1, 1, nil); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("Read returned %v, want ErrClosed", err)
 	}
 	l.Release(1, 1)
 }
@@ -361,7 +362,7 @@ func TestPolicies(t *testing.T) {
 					t.Fatal("the append was done before its fsync")
 				}
 			case Interval:
-				<-synced // after the interval, without another append
+				<-synced // The fsync comes after the interval, even without another append.
 			case Never:
 				if len(synced) != 0 {
 					t.Fatal("the policy Never synced an append")
@@ -410,6 +411,6 @@ func TestCompactionStopsTheLogAtDamage(t *testing.T) {
 		t.Fatalf("the log stopped with %v, want damage in the first segment", l.Err())
 	}
 	if err := l.Close(); !errors.Is(err, ErrDamaged) {
-		t.Fatal(err)
+		t.Fatalf("Close = %v, want ErrDamaged", err)
 	}
 }

@@ -80,8 +80,8 @@ func writeSynced(files files, path string, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeAtomically creates or replaces the file at path with content b, or changes
-// nothing.
+// writeAtomically creates or replaces the file at path with content b. The file never has only a
+// part of the new content.
 func writeAtomically(files files, path string, b []byte) error {
 	temporary := path + ".tmp"
 	if err := writeSynced(files, temporary, b); err != nil {

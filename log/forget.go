@@ -10,13 +10,14 @@ import (
 )
 
 // Forget writes a checkpoint file at index 0, without a state, that replaces all records from index
-// 0 on (see replacement). The group may later reuse the same indexes and terms, so this replacement
-// is the only sign that the earlier records no longer belong to it. Therefore:
+// 0 on (see the type replacement). The group may later reuse the same indexes and terms, so this
+// replacement is the only sign that the earlier records no longer belong to the group. Therefore:
 //   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
 //     one, because its removal can fail or be undone by a power failure. The file that records the
 //     later Forget then counts as the newer one, regardless of the two files' positions.
-//   - The file stays until the group has another checkpoint. Until then a hard state alone does not
-//     make the group known, because compaction copies the old hard state.
+//   - The file stays until the group has another checkpoint. Until then, a hard state alone does not
+//     make the group count as existing, because that hard state may be an old one that compaction
+//     has copied.
 
 // Forget deletes a group's entries and checkpoints, leaving its log empty. The hard state keeps its
 // term and vote; its commit becomes 0. Afterwards the group may begin again like any new mirror:
@@ -27,8 +28,8 @@ import (
 //
 // Release 0.1.0 can't read the result, so the cluster's format level must be 1.
 //
-// REQUIRES: nothing is appended to the group, and no checkpoint of it written, until Forget
-// returns.
+// REQUIRES: until Forget returns, nothing is appended to the group and no checkpoint of the group is
+// written.
 func (l *Log) Forget(id entry.GroupID) error {
 	l.writer.checkpointing.Lock()
 	defer l.writer.checkpointing.Unlock()
@@ -52,9 +53,10 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	l.mu.RLock()
 	oldest := l.mu.segments[0]
 	l.mu.RUnlock()
-	// Write a front record that drops nothing, after all earlier appends. This flushes the group's
-	// deferred commit index, which must not be written once its log is empty. It also advances the
-	// sequence, so that no earlier checkpoint file has the same sequence.
+	// After all earlier appends, write a record of kindFront that drops no segment. The write flushes
+	// the group's deferred commit index, which must not be written later, when the group's log is
+	// empty. The write also advances the log's sequence number, so that no earlier checkpoint file has
+	// the same number as the new one.
 	there := false
 	err := l.writer.do(&task{front: oldest, run: func() error {
 		l.mu.RLock()
@@ -111,8 +113,8 @@ func (c *catalog) resetGroup(id entry.GroupID, replaced []replacement) (old *gro
 	return old
 }
 
-// restore initializes a group from a checkpoint file, unless it has a newer checkpoint. REQUIRES:
-// files are restored in the order of listCheckpoints, and before any record is applied.
+// restore initializes a group from a checkpoint file, unless the group has a newer checkpoint.
+// REQUIRES: files are restored in the order of listCheckpoints, and before any record is applied.
 func (c *catalog) restore(k checkpoint) {
 	forgotten := forgottenBefore(k.replaced)
 	if g := c.groups[k.group]; g != nil && forgotten <= forgottenBefore(g.replaced) {

@@ -20,18 +20,18 @@ func mustForget(t testing.TB, l *Log, g entry.GroupID) {
 	}
 }
 
-// wantForgotten checks that a group has only its term and vote left. Entries 1 to upto must be
+// wantForgotten checks that a group has only its term and vote left. The entries [1, upto] must be
 // gone.
 func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, upto uint64) {
 	t.Helper()
 	if first, last, ok := l.Bounds(g); ok || first != at(0, 0) || last != at(0, 0) || l.Floor(g) != at(0, 0) {
-		t.Fatalf("group %d has %v…%v (%v), floor %v, want nothing", g, first, last, ok, l.Floor(g))
+		t.Fatalf("group %d has the bounds %v…%v (ok: %v) and the floor %v, want nothing", g, first, last, ok, l.Floor(g))
 	}
 	if slices.Contains(l.Groups(), g) {
 		t.Fatalf("the groups %v include the forgotten one", l.Groups())
 	}
 	if _, _, err := l.OpenCheckpoint(g); !errors.Is(err, ErrNoCheckpoint) {
-		t.Fatal(err)
+		t.Fatalf("OpenCheckpoint returned %v, want ErrNoCheckpoint", err)
 	}
 	if h, ok := l.HardState(g); !ok || h != promised {
 		t.Fatalf("group %d: hard state %+v (%v), want %+v", g, h, ok, promised)
@@ -42,8 +42,9 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 	}
 }
 
-// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a commit and a
-// conflict. Normal and refilled entries lie on both sides of the checkpoint.
+// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a commit index, and
+// entries that a conflicting append has discarded. Normal and refilled entries lie on both sides of
+// the checkpoint.
 func old(t testing.TB, l *Log) {
 	t.Helper()
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 4, 300), HardState: &HardState{Term: 2, Vote: 7, Commit: 2}})
@@ -67,7 +68,8 @@ func wantOld(t testing.TB, l *Log) {
 	}
 }
 
-// again runs check now, after reopening the log, and after compaction has dropped all old segments.
+// again calls the function "check" now, after reopening the log, and after compaction has dropped
+// all old segments.
 func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 	t.Helper()
 	for range 3 {
@@ -178,7 +180,7 @@ func TestAGroupCanBeReusedAfterForget(t *testing.T) {
 				}
 				if c.at == at(0, 0) {
 					if _, _, err := l.OpenCheckpoint(1); !errors.Is(err, ErrNoCheckpoint) {
-						t.Fatal(err)
+						t.Fatalf("OpenCheckpoint returned %v, want ErrNoCheckpoint", err)
 					}
 				} else {
 					wantCheckpoint(t, l, 1, c.at.Term, c.at.Index, "new")
@@ -188,7 +190,7 @@ func TestAGroupCanBeReusedAfterForget(t *testing.T) {
 	}
 }
 
-// Each Forget must override all earlier data, in any state that a crash leaves.
+// Forget must override all earlier data, whatever state a crash leaves on the disk.
 func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 	t.Parallel()
 	l, f := openFaulty(t, t.TempDir(), Options{SlackBytes: small})
@@ -214,7 +216,7 @@ func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 	older := checkpoint{group: 1, at: at(1, 1), path: filepath.Join(l.dir, checkpointsName, checkpointName(1, at(1, 1)))}
 	out, err := older.begin(l.files, writeNothing)
 	if err == nil {
-		err = older.finish(l.files, out) // Simulates a failed removal.
+		err = older.finish(l.files, out) // This simulates an older checkpoint whose removal failed.
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +292,7 @@ func TestASecondForgetDiscardsTheNewCheckpoint(t *testing.T) {
 		return nil
 	})
 	if err := l.Forget(1); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("Forget = %v, want the injected error", err)
 	}
 	if _, _, ok := l.Bounds(1); ok {
 		t.Fatal("the forgotten group still exists")
@@ -411,11 +413,11 @@ func TestForgetStopsTheLogIfItsOutcomeIsUnknown(t *testing.T) {
 		return nil
 	})
 	if err := l.Forget(1); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("Forget = %v, want the injected error", err)
 	}
 	wantStopped(t, l, errInjected)
 	if err := l.Forget(1); !errors.Is(err, errInjected) {
-		t.Fatal(err)
+		t.Fatalf("a second Forget = %v, want the injected error", err)
 	}
 }
 
@@ -424,11 +426,12 @@ func TestForgetFailsAfterClose(t *testing.T) {
 	fill(t, l, 1, 1, 1, 3, 9)
 	mustClose(t, l)
 	if err := l.Forget(1); !errors.Is(err, ErrClosed) {
-		t.Fatal(err)
+		t.Fatalf("Forget = %v, want ErrClosed", err)
 	}
 }
 
-// Open can't skip this checkpoint: the old records would come back.
+// A tombstone is the checkpoint that Forget writes. Open can't skip a damaged tombstone, because the
+// old records would come back.
 func TestOpenRefusesADamagedTombstone(t *testing.T) {
 	t.Parallel()
 	from := t.TempDir()
@@ -447,7 +450,7 @@ func TestOpenRefusesADamagedTombstone(t *testing.T) {
 			copyTree(t, from, dir)
 			mustWrite(t, filepath.Join(dir, path), b)
 			if damaged := wantDamage(t, dir); damaged.File != filepath.Join(dir, path) {
-				t.Fatalf("byte %d %s: %v, want damage in the checkpoint file", k, name, damaged)
+				t.Fatalf("with byte %d %s, Open reports %v, want damage in the checkpoint file", k, name, damaged)
 			}
 		}
 	}
@@ -463,7 +466,7 @@ func TestForgetDuringConcurrentReadsAndWrites(t *testing.T) {
 		readers.Go(func() {
 			for n := 0; ; n++ {
 				if err := fn(); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrNoCheckpoint) {
-					t.Error(err)
+					t.Errorf("a concurrent call returned %v, want nil, ErrNotFound or ErrNoCheckpoint", err)
 				}
 				if n == 0 {
 					begun <- struct{}{}

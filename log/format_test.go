@@ -61,14 +61,14 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 
 func TestMalformedRecordsAreRefused(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"nothing":                nil,
-		"zeros":                  make([]byte, 64),
-		"truncated header":       encodeRecord(record{kind: kindEntry}, nil, 1, 0)[:headerSize-1],
-		"unknown kind":           encodeRecord(record{kind: 7}, nil, 1, 0),
-		"synced with entry kind": encodeRecord(record{kind: kindSynced, entryKind: 1}, nil, 1, 0),
-		"hard state, no vote":    encodeRecord(record{kind: kindHardState}, nil, 1, 0),
-		"hard state, long vote":  encodeRecord(record{kind: kindHardState}, make([]byte, 9), 1, 0),
-		"synced with payload":    encodeRecord(record{kind: kindSynced}, make([]byte, 1), 1, 0),
+		"nothing":                           nil,
+		"zeros":                             make([]byte, 64),
+		"truncated header":                  encodeRecord(record{kind: kindEntry}, nil, 1, 0)[:headerSize-1],
+		"unknown kind":                      encodeRecord(record{kind: 7}, nil, 1, 0),
+		"synced record with an entry kind":  encodeRecord(record{kind: kindSynced, entryKind: 1}, nil, 1, 0),
+		"hard state without a vote":         encodeRecord(record{kind: kindHardState}, nil, 1, 0),
+		"hard state with an oversized vote": encodeRecord(record{kind: kindHardState}, make([]byte, 9), 1, 0),
+		"synced record with a payload":      encodeRecord(record{kind: kindSynced}, make([]byte, 1), 1, 0),
 	} {
 		if _, _, err := parseRecord(b, 1, 0); err == nil {
 			t.Errorf("%s: the malformed record was accepted", name)
@@ -93,7 +93,7 @@ func FuzzParseRecord(f *testing.F) {
 			seal(b, 1, 1)
 			_, _, headErr := parseHeader(b, int64(len(b)))
 			if _, _, err := parseRecord(b, 1, 1); (err == nil) != (headErr == nil) {
-				t.Fatalf("parseRecord: %v, parseHeader: %v, want both or neither to fail", err, headErr)
+				t.Fatalf("parseRecord returned %v and parseHeader returned %v, want both or neither to fail", err, headErr)
 			}
 		}
 	})
@@ -233,7 +233,7 @@ func TestTheTermsOfAGroupAgreeWithAList(t *testing.T) {
 		check := func(from uint64) {
 			for i := from; i <= g.last; i++ {
 				if term, ok := g.term(i); !ok || term != terms[i] {
-					t.Fatalf("term(%d) = %d, %v, want %d: %v", i, term, ok, terms[i], g.terms)
+					t.Fatalf("term(%d) = %d, %v, want %d; the group's terms are %v", i, term, ok, terms[i], g.terms)
 				}
 			}
 		}

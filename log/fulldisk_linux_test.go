@@ -31,13 +31,13 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 		}
 	}
 	if !errors.Is(err, syscall.ENOSPC) || last < 10 {
-		t.Fatalf("after %d entries: %v, want ENOSPC after at least 10", last, err)
+		t.Fatalf("after %d entries an append returned %v, want ENOSPC after at least 10 entries", last, err)
 	}
 	if err := await(l, Append{Group: 1, Entries: entries(1, 1, last+1, 1, 24)}); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("a later, smaller append: %v, want ENOSPC", err)
+		t.Fatalf("a later, smaller append returned %v, want ENOSPC", err)
 	}
 	if err := l.Close(); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
+		t.Fatalf("Close = %v, want ENOSPC", err)
 	}
 	// The disk is still full: there is no space to write the newest segment to a new file.
 	for range 2 {

@@ -9,8 +9,8 @@ import (
 // group is the index of one group's entries. Log.mu guards it, except for the fields
 // that belong to the writer.
 //
-// Invariant: places has every index in (floor.Index, last]. Below the floor only
-// entries with live bodies remain.
+// Invariant: the field "places" has every index in (floor.Index, last]. The floor is the position
+// of the group's checkpoint. Below the floor, only entries whose bodies are still needed remain.
 type group struct {
 	id     entry.GroupID
 	known  bool // the log has data of the group; after Forget, a hard state alone does not count
@@ -19,39 +19,40 @@ type group struct {
 	terms  []termRun
 	places index
 
-	// refilled holds the entries that Refill wrote for a future checkpoint. Invariant: all lie above
-	// the floor.
+	// The index "refilled" holds the entries that Refill wrote for a future checkpoint. Invariant:
+	// all of them lie above the floor.
 	refilled index
 
 	hard        HardState
 	hasHard     bool
 	hardSegment uint32 // id of the segment with the newest hard state record, 0 for none
 
-	// replaced lists the replacements made by checkpoints, oldest first. Each stays for as long as a
-	// record that it covers may be on disk; the replacement made by Forget stays forever. Invariant:
-	// both fields ascend.
+	// The list "replaced" holds the replacements made by checkpoints, oldest first. Each stays for as
+	// long as a record that it covers may be on disk; the replacement made by Forget stays forever.
+	// Invariant: both replacement.from and replacement.before ascend along the list.
 	replaced []replacement
 
-	// The writer owns these fields. They mirror the fields above, but include records that are staged
-	// and not yet published.
+	// The writer owns these fields. They correspond to last, hard and hasHard, but also include records
+	// that are staged for writing and not yet visible to readers.
 	writeLast   uint64
 	writeHard   HardState
 	writeHas    bool
-	commitDirty bool // writeHard.Commit is newer than the last record
+	commitDirty bool // writeHard.Commit is newer than the commit index in the last record
 }
 
 // termRun is a run of entries of one term. It ends before the first entry of the next
 // run.
 type termRun struct{ first, term uint64 }
 
-// replacement says that records with sequence < before and index >= from no longer belong to the
-// group. A checkpoint that replaces a group's log stores the replacement in its file, so that one
-// rename applies both. If from is 0 the group was forgotten, and the replacement also covers refill
-// records and the commit index of hard states.
+// replacement says that a record no longer belongs to the group if its sequence number is below
+// "before" and its index is at least "from". A checkpoint that replaces a group's log stores the
+// replacement in its file, so that one rename applies both the checkpoint and the replacement. If
+// "from" is 0 the group was forgotten, and the replacement also covers refill records and the
+// commit index of hard states.
 type replacement struct{ from, before uint64 }
 
-// isReplaced reports whether a replacement covers the record of entry i with this
-// sequence.
+// isReplaced reports whether a replacement covers the record that has the given sequence number and
+// holds entry i.
 func (g *group) isReplaced(sequence, i uint64) bool {
 	for _, r := range g.replaced {
 		if sequence < r.before && i >= r.from {

@@ -93,17 +93,17 @@ func wantEntry(t testing.TB, l *Log, g entry.GroupID, term, i uint64, size int) 
 	t.Helper()
 	b, err := l.Read(g, i, nil)
 	if err != nil {
-		t.Fatalf("entry %d/%d: %v", g, i, err)
+		t.Fatalf("group %d: reading entry %d failed: %v", g, i, err)
 	}
 	if !bytes.Equal(b, body(g, term, i, size)) {
-		t.Fatalf("entry %d/%d differs from the bytes that were appended", g, i)
+		t.Fatalf("group %d: entry %d differs from the bytes that were appended", g, i)
 	}
 }
 
 func wantLast(t testing.TB, l *Log, g entry.GroupID, term, i uint64) {
 	t.Helper()
 	if _, last, ok := l.Bounds(g); !ok || last != (entry.Position{Term: term, Index: i}) {
-		t.Fatalf("group %d ends at %v (%v), want %d/%d", g, last, ok, term, i)
+		t.Fatalf("group %d ends at %v (ok: %v), want %d/%d (term/index)", g, last, ok, term, i)
 	}
 }
 
@@ -129,7 +129,7 @@ func wantCheckpoint(t testing.TB, l *Log, g entry.GroupID, term, i uint64, state
 		t.Fatal(err)
 	}
 	if at != (entry.Position{Term: term, Index: i}) || string(b) != state {
-		t.Fatalf("checkpoint at %v: %q, want %d/%d: %q", at, b, term, i, state)
+		t.Fatalf("the checkpoint is at %v with the state %q, want it at %d/%d (term/index) with the state %q", at, b, term, i, state)
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 
 const incarnationName = "incarnation"
 
-// loadIncarnation reads the incarnation of a data directory, 0 if it has none.
+// loadIncarnation reads the incarnation of a data directory: the random id that gives the broker its
+// identity in raft. It returns 0 if the directory has none.
 func loadIncarnation(dir string) (uint64, error) {
 	path := filepath.Join(dir, incarnationName)
 	b, err := os.ReadFile(path)

@@ -2,8 +2,8 @@ package log
 
 const (
 	chunkEntries = 128
-	// A chunk with few entries is stored as a short list. Otherwise old live entries
-	// that lie far apart would take 2 KiB each.
+	// A chunk with few entries is stored as a short list. Otherwise each old live entry that is
+	// alone in its chunk would take the 2 KiB of a full array.
 	sparseMax = 16
 	sparseMin = 8
 )
@@ -11,7 +11,7 @@ const (
 // place is the location of an entry's record. It takes 16 bytes; segment 0 means no record.
 type place struct {
 	segment  uint32 // segment.id
-	offset   uint32 // offset of the record; fits, since a segment ends with the record that fills it
+	offset   uint32 // offset of the record; 32 bits suffice, since no record begins after a segment is full
 	size     uint32 // size of the record in bytes
 	released bool   // the state machine no longer needs the body
 }
@@ -21,7 +21,7 @@ func (p place) same(q place) bool { return p.segment == q.segment && p.offset ==
 // index maps the indexes of a group's entries to places. Consecutive entries take 16
 // bytes each. Not safe for concurrent use.
 type index struct {
-	chunks map[uint64]*chunk // by entry index / chunkEntries; none is empty
+	chunks map[uint64]*chunk // the key is the entry's index divided by chunkEntries; no chunk is empty
 }
 
 // chunk has the places of chunkEntries consecutive indexes: in an array, or in an

@@ -95,8 +95,8 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	return 0, nil
 }
 
-// gapError is a gap between segments. A gap before the log's front is not damage: it means that a
-// power failure undid the removal of some dropped segments but not of others.
+// gapError is a gap between segments. A gap among the segments that compaction has already dropped
+// is not damage: it means that a power failure undid the removal of some of them but not of others.
 type gapError struct {
 	DamagedError
 	end uint64

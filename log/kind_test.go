@@ -50,11 +50,11 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 	}
 	err := await(l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: 41, Kind: 16}}})
 	if !errors.Is(err, ErrInvalidAppend) {
-		t.Fatal(err)
+		t.Fatalf("appending an entry of kind 16 returned %v, want ErrInvalidAppend", err)
 	}
 }
 
-// The bytes are a record from before entry kinds were stored.
+// The bytes are a record that was written before records stored the entry's kind.
 func TestAnOldRecordIsOfKindZero(t *testing.T) {
 	b := []byte{0, 0, 0, 0, 1, 7, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 'x'}
 	seal(b, 1, 1)

@@ -75,7 +75,7 @@ func readWithLibrary(t *testing.T, dir string) (records [][]byte) {
 	first, _ := library.FirstIndex()
 	last, _ := library.LastIndex()
 	if err != nil || len(records) == 0 || uint64(len(records)) != last-first+1 {
-		t.Fatalf("the library has records %d to %d, want %d records: %v", first, last, len(records), err)
+		t.Fatalf("the library has records %d to %d, want %d records; Inspect returned %v", first, last, len(records), err)
 	}
 	return records
 }

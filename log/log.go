@@ -26,9 +26,9 @@ type Append struct {
 	Group     entry.GroupID
 	Entries   []Entry
 	HardState *HardState
-	// Done is called on the writer's goroutine, in the order of Append calls: once the
-	// append is as durable as Options.Fsync promises, or with the error that has
-	// stopped the log. It must not block or call Append. May be nil.
+	// Done is called on the writer's goroutine, in the order of Append calls. It gets nil once the
+	// append is as durable as Options.Fsync promises, or else the error that has stopped the log.
+	// It must not block or call Append. May be nil.
 	Done func(error)
 }
 
@@ -60,7 +60,7 @@ type Log struct {
 	counters counters
 
 	closing sync.Once
-	closed  error // result of Close, valid once closing is done
+	closed  error // result of Close; valid once the sync.Once "closing" has run
 }
 
 // Stats is a snapshot of a log's statistics.
@@ -111,25 +111,26 @@ func (f *failure) get() error {
 // The package comment says what it repairs and what it refuses with a *DamagedError.
 func Open(dir string, o Options) (*Log, error) { return open(dir, o, osFiles{}) }
 
-// Append hands a to the writer. The entries and their payloads must not change until Done is
-// called. Append blocks while the pending appends exceed Options.QueueBytes or QueueAppends. After
-// Close, Done is called with ErrClosed before Append returns.
+// Append hands the request to the writer. The entries and their payloads must not change until Done
+// is called. Append blocks while the pending appends exceed Options.QueueBytes or QueueAppends.
+// After Close, Done is called with ErrClosed before Append returns.
 func (l *Log) Append(a Append) {
 	if !l.queue.push(a, false) && a.Done != nil {
 		a.Done(ErrClosed)
 	}
 }
 
-// Pending lets the caller detect a hung disk. ok reports whether the writer has work, and since is
-// when its current stall began. slowest is the longest stall of the last few seconds, capped at
-// 1 s; a disk that stalls only slightly longer is slow, not hung. Only queued appends count, not
-// calls that are blocked in Append. Pending never waits for I/O.
+// Pending lets the caller detect a hung disk. The result "ok" reports whether the writer has work,
+// and "since" is when the writer's current stall began. "slowest" is the longest stall of the last
+// few seconds, capped at 1 s. If the current stall is only slightly longer than that, the disk is
+// slow, not hung. Only queued appends count, not calls that are blocked in Append. Pending never
+// waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
-// Bounds returns the positions of the group's first and last entry above its floor: the
-// range that is replayed after a restart. If there is none, last is the floor and
-// first.Index is last.Index+1. ok is false for a group that the log does not know.
-// Entries count as soon as they are written.
+// Bounds returns the positions of the group's first and last entry above its floor (see Floor): the
+// range that is replayed after a restart. If there is no such entry, the result "last" is the floor
+// and first.Index is last.Index+1. ok is false for a group that the log does not know. Entries count
+// as soon as they are written.
 func (l *Log) Bounds(id entry.GroupID) (first, last entry.Position, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -198,10 +199,11 @@ func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 	}
 }
 
-// ReleaseExcept releases every entry at or below the floor for which live is false. It
-// is called after a restart and its replay, and after a Checkpoint that replaced the
-// log. Only Release releases entries above the floor, even during the replay.
-// live is called without a lock, in no particular order. O(entries below the floor).
+// ReleaseExcept releases every entry at or below the floor for which the function "live" returns
+// false. ReleaseExcept is called after a restart and its replay, and after a Checkpoint that
+// replaced the log. It leaves entries above the floor alone: only Release releases those, even
+// during the replay. The function is called without a lock, in no particular order. O(entries below
+// the floor).
 func (l *Log) ReleaseExcept(id entry.GroupID, live func(index uint64) bool) {
 	l.mu.RLock()
 	var chunks []uint64
@@ -224,7 +226,7 @@ func (l *Log) ReleaseExcept(id entry.GroupID, live func(index uint64) bool) {
 	}
 }
 
-// belowFloor appends the indexes of a chunk that lie at or below the floor.
+// belowFloor appends to dst those entry indexes of a chunk that lie at or below the floor.
 func (l *Log) belowFloor(dst []uint64, id entry.GroupID, chunk uint64) []uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

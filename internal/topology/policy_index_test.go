@@ -59,7 +59,7 @@ func TestPolicyIndexAgreesWithLinearSearch(t *testing.T) {
 				got = new(Applied)
 			}
 			if got.Definition["max-length"] != want.Definition["max-length"] {
-				t.Fatalf("round %d: %s has %+v, want %+v", round, name, got, want)
+				t.Fatalf("round %d: the queue or exchange %s has the policies %+v, want %+v", round, name, got, want)
 			}
 		}
 	}

@@ -101,7 +101,8 @@ var withoutEffect = []struct{ prefix, why string }{
 	{"initial-cluster-size", "there are no streams"},
 }
 
-// WithoutEffect describes the policy's settings that MirrorMQ ignores, or returns "".
+// WithoutEffect describes the policy's settings that MirrorMQ ignores. It returns "" if there are
+// none.
 func (p *Policy) WithoutEffect() string {
 	var list []string
 	for _, name := range sortedKeys(p.Definition) {
@@ -114,7 +115,7 @@ func (p *Policy) WithoutEffect() string {
 	return strings.Join(list, "; ")
 }
 
-// FormatLevel returns the lowest level at which all brokers apply the policy in the same way.
+// FormatLevel returns the lowest format level at which all brokers apply the policy in the same way.
 // Release 0.2.0 lets a negative delivery limit override other limits, and applies a policy with
 // target-group-size to classic queues too.
 func (p *Policy) FormatLevel() uint64 {
@@ -124,8 +125,8 @@ func (p *Policy) FormatLevel() uint64 {
 	return 1
 }
 
-// CheckPolicyLevel returns an error for the first policy that needs a higher format level.
-// Level 0 counts as 1, which every supported release reads.
+// CheckPolicyLevel returns an error for the first policy that needs a higher format level than the
+// given one. Level 0 is treated as level 1, because every supported release reads level 1.
 func CheckPolicyLevel(level uint64, list ...Policy) error {
 	for i := range list {
 		if p := &list[i]; p.FormatLevel() > max(level, 1) {

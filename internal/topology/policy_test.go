@@ -39,7 +39,7 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 		t.Helper()
 		for range 2 {
 			if got := d.limits(); !slices.Equal(got, want) {
-				t.Errorf("limits %v, want %v", got, want)
+				t.Errorf("the queues' length limits are %v, want %v", got, want)
 			}
 			d.restart()
 		}
@@ -56,7 +56,7 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	d.do(AppendDeletePolicy(nil, "/", "long", false))
 	check(int32(9), int64(2), int32(9))
 	if r := d.do(AppendDeletePolicy(nil, "/", "long", false)); r.Code != Missing {
-		t.Errorf("deleting a missing policy: %v, want Missing", r)
+		t.Errorf("deleting a missing policy returned %v, want Missing", r)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestANegativeDeliveryLimitSetsNoLimit(t *testing.T) {
 		d.put(Policy{Name: "p", ApplyTo: "all", Definition: amqp.Table{"delivery-limit": c.policy}})
 		d.put(Policy{Name: "p", ApplyTo: "all", Operator: true, Definition: amqp.Table{"delivery-limit": c.operator}})
 		if got := q.Argument("x-delivery-limit"); got != c.want {
-			t.Errorf("%+v: the limit is %v, want %d", c, got, c.want)
+			t.Errorf("case %+v: the delivery limit is %v, want %d", c, got, c.want)
 		}
 	}
 }
@@ -122,11 +122,11 @@ func TestNewerOperatorPolicyKeysAreAccepted(t *testing.T) {
 	} {
 		p := Policy{Operator: true, ApplyTo: "queues", Definition: c.definition}
 		if problem := CheckPolicy(&p); problem != "" {
-			t.Errorf("%v: %s, want it accepted", c.definition, problem)
+			t.Errorf("the definition %v is refused with %s, want it accepted", c.definition, problem)
 		}
 		for level := range uint64(FormatLevel + 1) {
 			if err := CheckPolicyLevel(level, p); (err == nil) != (max(level, 1) >= c.level) {
-				t.Errorf("%v at format level %d: %v, want it accepted from level %d on", c.definition, level, err, c.level)
+				t.Errorf("checking the definition %v at format level %d returned %v, want it accepted from level %d on", c.definition, level, err, c.level)
 			}
 		}
 	}

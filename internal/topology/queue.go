@@ -20,8 +20,8 @@ type Queue struct {
 	Durable, Exclusive, AutoDelete bool
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
-	// For a volatile queue, Broker is the broker that holds the messages in memory, and Boot
-	// identifies its process. For other queues, Broker is the broker that declared the queue.
+	// For a volatile (in-memory) queue, Broker is the broker that holds the messages, and Boot
+	// identifies that broker's process. For other queues, Broker is the broker that declared the queue.
 	Broker    string
 	Boot      uint64
 	Arguments amqp.Table
@@ -30,12 +30,12 @@ type Queue struct {
 	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
 	AckQuorum string
 
-	// policies is shared by all records of the queue: see Policies.
+	// The pointer "policies" is shared by all Queue records of the same queue: see Policies.
 	policies *atomic.Pointer[Applied]
 	// ordinal ascends with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// The field in holds the bindings to this queue, indexed by binding.at. It is a pointer so that a
-	// Queue can be copied without the lock.
+	// The field "in" holds the bindings to this queue, indexed by binding.at. It is a pointer so that
+	// a Queue can be copied without the lock.
 	in *[]*binding
 }
 
@@ -49,9 +49,10 @@ func newPolicies(a *Applied) *atomic.Pointer[Applied] {
 // broker's in-memory queues. This must not change, because old logs must replay identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
-// TakeDefaultType sets x-queue-type to the vhost's default if the declare omits it. The queue stays
-// classic if it can't be of that type. It also stays classic if existing (which may be nil) is
-// classic, so that redeclarations still work after the default has changed.
+// TakeDefaultType sets x-queue-type to the vhost's default if the declare omits that argument. The
+// queue stays classic if it can't have the default type. It also stays classic if it already exists
+// as a classic queue, so that redeclarations still work after the default has changed. The argument
+// "existing" is nil for a new queue.
 func (q *Queue) TakeDefaultType(vhost Vhost, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || vhost.DefaultQueueType != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||

@@ -17,7 +17,7 @@ func TestQueueInheritsVhostDefaultType(t *testing.T) {
 	}{
 		{"a durable queue", Queue{Durable: true, Arguments: asked}, quorum, nil, "quorum"},
 		{"no arguments at all", Queue{Durable: true}, quorum, nil, "quorum"},
-		{"no default", Queue{Durable: true}, Vhost{}, nil, "classic"},
+		{"a vhost without a default type", Queue{Durable: true}, Vhost{}, nil, "classic"},
 		{"an explicit type", Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "classic"}}, quorum, nil, "classic"},
 		{"an exclusive queue", Queue{Durable: true, Exclusive: true}, quorum, nil, "classic"},
 		{"an auto-delete queue", Queue{Durable: true, AutoDelete: true}, quorum, nil, "classic"},

@@ -228,9 +228,9 @@ func (s *State) Permissions() []Permission {
 // Results of CheckAccess may be cached while it stays the same.
 func (s *State) AccessVersion() uint64 { return s.access }
 
-// Replace prepares the restored state s to replace old. It raises the access version above old's,
-// which invalidates cached access checks. Queue records obtained from old then follow the policies
-// of s.
+// Replace prepares the restored state s to replace the state "old". It raises the access version of
+// s above the old version, which invalidates cached access checks. Queue records that were obtained
+// from the old state then follow the policies of s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
@@ -242,7 +242,8 @@ func (s *State) Replace(old *State) {
 	}
 }
 
-// CheckVhost returns nil if the user may open the vhost, else the 530 for connection.open.
+// CheckVhost returns nil if the user may open the vhost. Otherwise it returns the error 530 that
+// answers connection.open.
 func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 	if s.vhosts[vhost] == nil {
 		return NoSuchVhost(vhost)

@@ -19,18 +19,18 @@ func describe(kind ResourceKind, vhost, name string) string {
 	return string(kind) + " '" + name + "' in vhost '" + vhost + "'"
 }
 
-// NoSuchQueue is 404 (docs/compatibility.md 1).
+// NoSuchQueue returns error 404 (docs/compatibility.md, behaviour 1).
 func NoSuchQueue(vhost, name string) *amqp.Error {
 	return amqp.NotFound("no %s", describe(QueueKind, vhost, name))
 }
 
-// NoSuchExchange is 404 (docs/compatibility.md 1).
+// NoSuchExchange returns error 404 (docs/compatibility.md 1).
 func NoSuchExchange(vhost, name string) *amqp.Error {
 	return amqp.NotFound("no %s", describe(ExchangeKind, vhost, name))
 }
 
-// NoPreviousQueue is the 404 for an empty queue name on a channel that has
-// declared none (docs/compatibility.md 8).
+// NoPreviousQueue is the 404 for an empty queue name on a channel that has not declared a queue
+// (docs/compatibility.md 8).
 func NoPreviousQueue() *amqp.Error { return amqp.NotFound("no previously declared queue") }
 
 // NoSuchVhost is the 530 of connection.open (docs/compatibility.md 19).
@@ -41,7 +41,7 @@ func VhostRefused(vhost, user string) *amqp.Error {
 	return amqp.NotAllowed("access to vhost '%s' refused for user '%s'", vhost, user)
 }
 
-// AccessRefused is 403 (docs/compatibility.md 7).
+// AccessRefused returns error 403 (docs/compatibility.md 7).
 func AccessRefused(action Action, kind ResourceKind, name, vhost, user string) *amqp.Error {
 	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user)
 }
@@ -131,7 +131,7 @@ func checkReserved(kind ResourceKind, name string) *amqp.Error {
 }
 
 // CheckNotDefaultExchange refuses the default exchange's name (docs/compatibility.md 6). It applies
-// to exchange declare (passive too) and delete, and to both ends of a bind or unbind.
+// to exchange.declare (even a passive one), to exchange.delete, and to both ends of a bind or unbind.
 func CheckNotDefaultExchange(name string) *amqp.Error {
 	if name == "" {
 		return DefaultExchangeRefused()

@@ -18,8 +18,8 @@ func TestRouteTriesAllKeysAtEveryExchange(t *testing.T) {
 		d.do(d.bind(Binding{Vhost: "/", Source: b[0], RoutingKey: b[1], Destination: b[2]}))
 	}
 	for _, c := range []struct{ name, exchange, keys, want string }{
-		{"one key for each exchange", "first", "k1 k2", "far"},
-		{"the same keys in reverse order", "first", "k2 k1", "far"},
+		{"each of two chained exchanges matches a different key", "first", "k1 k2", "far"},
+		{"the key for the second exchange comes first", "first", "k2 k1", "far"},
 		{"one key is bound", "first", "none k3", "near"},
 		{"no key is bound", "first", "none k2", "unrouted"},
 		{"a match without a queue skips the alternate exchange", "first", "none k1", ""},

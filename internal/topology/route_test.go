@@ -35,12 +35,12 @@ func TestTopicPatterns(t *testing.T) {
 		d.do(d.bind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: c.pattern}))
 		for _, key := range strings.Split(c.matching, "|") {
 			if len(d.route("amq.topic", key, nil)) != 1 {
-				t.Errorf("%q doesn't match %q", c.pattern, key)
+				t.Errorf("pattern %q doesn't match key %q, want a match", c.pattern, key)
 			}
 		}
 		for key := range strings.SplitSeq(c.other, "|") {
 			if c.other != "" && len(d.route("amq.topic", key, nil)) != 0 {
-				t.Errorf("%q matches %q, want no match", c.pattern, key)
+				t.Errorf("pattern %q matches key %q, want no match", c.pattern, key)
 			}
 		}
 		d.do(d.unbind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: c.pattern}))
@@ -99,7 +99,7 @@ func TestHeadersMatching(t *testing.T) {
 		b := Binding{Vhost: "/", Source: "amq.headers", Destination: "q", Arguments: c.arguments}
 		d.do(d.bind(b))
 		if got := len(d.route("amq.headers", "", c.headers)) == 1; got != c.want {
-			t.Errorf("case %d: binding %v matches headers %v: %v, want the opposite", i, c.arguments, c.headers, got)
+			t.Errorf("case %d: matching the binding %v against the headers %v gives %v, want the opposite", i, c.arguments, c.headers, got)
 		}
 		d.do(d.unbind(b))
 		if x := d.state.vhosts["/"].exchanges["amq.headers"]; len(x.headers.buckets) != 0 || !x.headers.always.empty() {
@@ -148,7 +148,7 @@ func TestRouteFallsBackToAlternateExchanges(t *testing.T) {
 		want          []string
 	}{{"a", "1", []string{"q1"}}, {"a", "2", []string{"q2"}}, {"b", "1", []string{"q1"}}, {"a", "3", []string{}}, {"c", "1", []string{}}} {
 		if got := d.route(c.exchange, c.key, nil); !slices.Equal(got, c.want) {
-			t.Errorf("%s %s: routed to %v, want %v", c.exchange, c.key, got, c.want)
+			t.Errorf("exchange %s routes key %s to %v, want %v", c.exchange, c.key, got, c.want)
 		}
 	}
 }

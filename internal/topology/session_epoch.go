@@ -10,8 +10,8 @@ import (
 const SessionEpochLevel = 2
 
 // SessionEpoch returns a number that is part of the signature of a user's web sessions. It rises
-// whenever the sessions must end. It is 0 below SessionEpochLevel. Definitions and backups don't
-// include it.
+// whenever the sessions must end. It is 0 while the format level is below SessionEpochLevel.
+// Definitions and backups don't include it.
 //
 // A new or changed user gets the log entry's index as its epoch. A deleted and recreated user
 // therefore never repeats an epoch, and the state need not remember deleted users.
@@ -38,8 +38,8 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 
 // AppendRaiseSessionEpoch ends the user's sessions that have a lower epoch.
 //
-// REQUIRES: the format level is at least SessionEpochLevel. epoch is at most the user's current
-// epoch plus one, so that it never exceeds the log entry's index.
+// REQUIRES: the format level is at least SessionEpochLevel. The argument "epoch" is at most the
+// user's current epoch plus one, so that an epoch never exceeds the log entry's index.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

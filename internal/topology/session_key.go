@@ -16,8 +16,8 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendKeepSessionKey stores the key unless one exists, because several brokers may generate one
-// concurrently.
+// AppendKeepSessionKey appends an op that stores the key. The op keeps an existing key instead,
+// because several brokers may generate a key concurrently.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
 	return varint.AppendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

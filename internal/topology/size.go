@@ -3,7 +3,7 @@ package topology
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
 // MaxArguments limits the encoded arguments of a new exchange, queue or binding, in bytes. Every
-// broker keeps them in memory for the object's lifetime.
+// broker keeps the arguments in memory for the object's lifetime.
 const MaxArguments = 8 << 10
 
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize

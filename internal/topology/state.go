@@ -16,7 +16,7 @@ type State struct {
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence of each session
 
-	// queues holds all queues, owned holds the exclusive queues by owner, and inGroup holds the
+	// "queues" holds all queues, "owned" holds the exclusive queues by owner, and inGroup holds the
 	// number of queues in each group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
@@ -25,9 +25,9 @@ type State struct {
 	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
-	// ordinal is the ordinal of the last queue declared.
+	// The field "ordinal" is the Queue.ordinal of the last queue declared.
 	ordinal uint64
-	// access counts the changes of users, permissions and vhosts.
+	// The field "access" counts the changes of users, permissions and vhosts.
 	access      uint64
 	formatLevel uint64
 	restarts    uint64
@@ -39,8 +39,8 @@ type State struct {
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
-// exchanges. It also has the user guest, with password guest: an administrator with all permissions
-// in that vhost.
+// exchanges. It also has the user "guest" with the password "guest", who is an administrator with
+// all permissions in that vhost.
 func New() *State {
 	s := empty()
 	s.vhosts["/"] = newVhost(Vhost{Name: "/", Description: "Default virtual host"})
@@ -132,8 +132,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 }
 
 // carryOut applies one op. It sorts the op's deletions, so that all replicas report them in the
-// same order. Map order is random, and list order differs after a restore from a checkpoint. After
-// a series of ops that may change policies, call followPolicies.
+// same order. Without the sort the order would differ: map order is random, and list order changes
+// with a restore from a checkpoint. After a series of ops that may change policies, call
+// followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
@@ -164,7 +165,8 @@ func (s *State) forget(q *Queue) {
 }
 
 // removeAll deletes queues in O(n log n). It deletes the newest first, because they are at the end
-// of their leaves. Removing an older queue would shift all later ones.
+// of the routing indexes' queue lists (see leaf). Removing an older queue would shift all later
+// ones.
 func (s *State) removeAll(queues iter.Seq[*Queue], fx *Effects) OpResult {
 	result := OpResult{Code: Missing}
 	for _, q := range slices.Backward(sorted(queues, compareOrdinals)) {

@@ -27,7 +27,7 @@ func TestNewStateHasGuest(t *testing.T) {
 	}
 }
 
-// The example in RabbitMQ's documentation ("Passwords: computing password hash").
+// The test uses the example in RabbitMQ's documentation ("Passwords: computing password hash").
 func TestPasswordHashMatchesRabbitMQ(t *testing.T) {
 	hash := HashPassword([]byte{0x90, 0x8d, 0xc6, 0x0a}, "test12")
 	if got := base64.StdEncoding.EncodeToString(hash); got != "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR" {
@@ -42,7 +42,7 @@ func TestUserWithoutPasswordHashCantLogIn(t *testing.T) {
 		t.Error("a user without a password hash can log in with an empty password")
 	}
 	if r := d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: []byte("short")})); r.Code != Invalid {
-		t.Errorf("a hash that is too short: %+v, want Invalid", r)
+		t.Errorf("putting a user whose hash is too short returned %+v, want Invalid", r)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestEncodingErrorLeavesBufferUnchanged(t *testing.T) {
 		func() ([]byte, error) { return AppendBind(before, &Binding{Arguments: bad}) },
 	} {
 		if got, err := f(); err == nil || !bytes.Equal(got, before) {
-			t.Errorf("case %d: %q, %v; want the bytes unchanged and an error", i, got, err)
+			t.Errorf("case %d returned %q, %v; want the bytes unchanged and an error", i, got, err)
 		}
 	}
 }

@@ -116,8 +116,8 @@ func (n *topicNode) bare() bool {
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
 // patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the
-// set, and can be reached again with each word. These nodes are kept in a separate set.
-// Any other node is reached at most once, from its only parent.
+// set, and can be reached again with each word. To avoid duplicates, the # nodes are kept in a
+// separate set. Any other node is reached at most once, from its only parent.
 func (n *topicNode) match(key []byte, w *walk) {
 	var few, more [16]*topicNode
 	current, following := append(few[:0], n), more[:0]

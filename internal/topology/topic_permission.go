@@ -36,8 +36,8 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// If remove is set, the op deletes the permission. If all is also set, it deletes every topic
-	// permission of the user in the vhost.
+	// If the flag "remove" is set, the op deletes the permission. If the flag "all" is also set, the
+	// op deletes every topic permission of the user in the vhost.
 	remove, all bool
 }
 
@@ -113,8 +113,8 @@ func (s *State) TopicPermissions() (list []TopicPermission) {
 	return list
 }
 
-// CheckTopics returns 403 unless the user may use all keys to publish to x (Write) or to bind from
-// x (Read). Only topic exchanges are restricted.
+// CheckTopics returns error 403 unless the user may use all the given keys. The action Write means
+// publishing to x, and Read means binding from x. Only topic exchanges are restricted.
 func (s *State) CheckTopics(user string, action Action, x *Exchange, key string, more ...string) *amqp.Error {
 	u := s.users[user]
 	if x == nil || x.Kind != "topic" || u == nil || len(u.topics) == 0 {

@@ -90,7 +90,8 @@ func compilePattern(text string) (namePattern, error) {
 	case "":
 		text = "^$"
 	case ".*", "^.*$", "^.*", ".*$":
-		// "." stops at a newline, and names have none (docs/compatibility.md 8).
+		// "." doesn't match a newline, but names contain none (docs/compatibility.md 8). So these
+		// expressions match every name.
 		return namePattern{all: true}, nil
 	}
 	expression, err := pattern.NewMatcher(text, math.MaxInt32)
@@ -106,8 +107,9 @@ func everything(user, vhost string) *permission {
 // errPatternLength refuses a long expression, which every broker would keep in memory.
 var errPatternLength = fmt.Errorf("regular expression longer than %d bytes", maxPattern)
 
-// CheckPattern validates the regular expression of a new permission or policy. The limit on steps
-// does not apply to expressions that are already committed.
+// CheckPattern validates the regular expression of a new permission or policy. It also limits the
+// expression's complexity (the steps of its matcher). That limit does not apply to expressions that
+// are already committed.
 func CheckPattern(text string) error {
 	_, err := pattern.NewMatcher(text, maxPattern)
 	return err

@@ -29,7 +29,7 @@ func TestTheFirstUserIsCreatedOnlyOnce(t *testing.T) {
 	if d.state.User(Guest) != nil {
 		t.Error("guest still exists, want it deleted")
 	}
-	// A second start must not undo later changes.
+	// When the broker starts again and repeats the op, later changes must not be undone.
 	d.do(AppendPutUser(nil, User{Name: "admin", PasswordHash: hash("two"), Tags: []string{"other", Administrator}}))
 	for _, name := range []string{"admin", "other"} {
 		if r := d.do(AppendPutFirstUser(nil, User{Name: name, PasswordHash: hash("one")})); r.Code != Exists || d.fx.Changed {
@@ -37,7 +37,7 @@ func TestTheFirstUserIsCreatedOnlyOnce(t *testing.T) {
 		}
 	}
 	if d.state.User("other") != nil || !d.state.VerifyPassword("admin", "two") || !d.state.User("admin").HasTag("other") {
-		t.Error("a second start changed users")
+		t.Error("repeating the op for the first user changed the users")
 	}
 	if r := d.do(AppendPutFirstUser(nil, User{Name: ""})); r.Code == OK {
 		t.Errorf("creating a first user without a name: got %+v, want a failure", r)
@@ -64,7 +64,7 @@ func TestFirstAdministratorReplacesDefaultGuest(t *testing.T) {
 		}
 		d.do(AppendPutFirstUser(nil, c.first))
 		if goes := d.state.User(Guest) == nil; goes != c.goes || goes != slices.Equal(d.fx.UsersDeleted, []string{Guest}) {
-			t.Errorf("%s: guest is gone: %v, UsersDeleted is %q; want gone and listed: %v", c.name, goes, d.fx.UsersDeleted, c.goes)
+			t.Errorf("%s: guest deleted = %v and UsersDeleted = %q; want deleted and listed = %v", c.name, goes, d.fx.UsersDeleted, c.goes)
 		}
 	}
 }
@@ -78,11 +78,11 @@ func TestLastAdministratorCannotBeRemoved(t *testing.T) {
 		t.Fatalf("deleting one of two administrators: %+v, want OK", r)
 	}
 	for name, ops := range map[string][]byte{
-		"delete": AppendDeleteUser(nil, "admin"), "no password": AppendPutUser(nil, User{Name: "admin", Tags: admin.Tags}),
-		"no tag": AppendPutUser(nil, User{Name: "admin", PasswordHash: admin.PasswordHash}),
+		"deleting the user": AppendDeleteUser(nil, "admin"), "removing the password": AppendPutUser(nil, User{Name: "admin", Tags: admin.Tags}),
+		"removing the tag": AppendPutUser(nil, User{Name: "admin", PasswordHash: admin.PasswordHash}),
 	} {
 		if r := d.do(ops); r.Code != Refused || r.Name != "admin" || d.fx.Changed || !d.state.User("admin").Manages() {
-			t.Errorf("%s: %+v, changed %v; want Refused and no change", name, r, d.fx.Changed)
+			t.Errorf("%s returned %+v with Changed = %v; want Refused and no change", name, r, d.fx.Changed)
 		}
 	}
 }

@@ -93,8 +93,8 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	}
 }
 
-// resolve looks up a binding's source and destination. If either is missing, the result names it.
-// The source is checked first, as in RabbitMQ.
+// resolve looks up a binding's source and destination. If either is missing, the OpResult has its
+// name. The source is checked first, as in RabbitMQ.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return nil, OpResult{Code: Refused}

@@ -15,7 +15,7 @@ type Reader struct {
 	failure string // describes the first failure
 }
 
-// NewReader returns a Reader of b. The slices that it returns alias b.
+// NewReader returns a Reader of b. The slices that the Reader returns share memory with b.
 func NewReader(b []byte) Reader { return Reader{b: b} }
 
 // Len returns the number of unread bytes.
@@ -37,10 +37,11 @@ func (r *Reader) Fail(what string) {
 // Failed reports whether decoding has failed.
 func (r *Reader) Failed() bool { return r.failure != "" }
 
-// Failure describes the first failure, or returns "".
+// Failure describes the first failure. It returns "" if there was none.
 func (r *Reader) Failure() string { return r.failure }
 
-// Err returns nil, or an error that wraps malformed and describes the first failure.
+// Err returns nil if decoding has not failed. Otherwise it returns an error that wraps the argument
+// "malformed" and describes the first failure.
 func (r *Reader) Err(malformed error) error {
 	if r.failure == "" {
 		return nil
@@ -128,7 +129,7 @@ func (r *Reader) Bytes() []byte { return r.Take(r.Uvarint()) }
 // Text is like Bytes, but returns a copy as a string.
 func (r *Reader) Text() string { return string(r.Bytes()) }
 
-// Flags reads a byte that AppendFlags wrote. It fails if any other bit is set.
+// Flags reads a byte that AppendFlags wrote. It fails if a bit beyond the given flags is set.
 func (r *Reader) Flags(flags ...*bool) {
 	b := r.Byte()
 	for i, flag := range flags {

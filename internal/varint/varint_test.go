@@ -20,7 +20,7 @@ func TestFieldsAreReadBackAndEveryTruncationFails(t *testing.T) {
 		got := fmt.Sprintln(r.Byte(), r.AtMost(127), r.Uvarint(), r.Uint64(), r.Text())
 		r.Flags(&first, &second)
 		if err := r.Done(errBad); errors.Is(err, errBad) != (n < len(b)) {
-			t.Errorf("%d of %d bytes: got %v, want an error only if bytes are missing", n, len(b), err)
+			t.Errorf("reading %d of %d bytes returned %v, want an error only if bytes are missing", n, len(b), err)
 		}
 		if want := fmt.Sprintln(7, 127, uint64(math.MaxUint64), uint64(1<<60), "text"); n == len(b) && (got != want || first || !second) {
 			t.Errorf("read %q and the flags %t, %t; want %q, false, true", got, first, second, want)
