@@ -27,7 +27,7 @@ func Command(binary string) *cli.Command {
 			"   mirrormq bench backlog --messages 1000000\n" +
 			"   mirrormq bench compare --against rabbitmq,jetstream  compare with other brokers; --help lists the scenarios",
 		Subcommands: []*cli.Command{
-			runCommand(binary, "run", "publish and consume as fast as the windows allow", Throughput()),
+			runCommand(binary, "run", "publish and consume as fast as --window and --prefetch allow", Throughput()),
 			runCommand(binary, "latency", "one publisher that waits for each confirm", Latency()),
 			idleCommand(binary), backlogCommand(binary), pinnedCommand(binary),
 			compareCommand(binary), peerCommand(),
@@ -49,12 +49,13 @@ func brokerFlags(binary string) []cli.Flag {
 func runningFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "url", Usage: "use the running broker at this URL instead of starting one; for a cluster, separate URLs with commas"},
-		&cli.IntSliceFlag{Name: "pid", Usage: "that broker's process id, to measure its CPU time and memory; repeat for each broker"},
-		&cli.StringFlag{Name: "data", Usage: "that broker's data directory, to measure its size"},
+		&cli.IntSliceFlag{Name: "pid", Usage: "process id of the broker at --url, to measure its CPU time and memory; repeat for each broker"},
+		&cli.StringFlag{Name: "data", Usage: "data directory of the broker at --url, to measure the directory's size"},
 	}
 }
 
-// withTarget calls do with the broker that the flags select. It starts the broker if necessary.
+// withTarget passes the broker that the flags select to the callback. It starts the broker if
+// necessary.
 func withTarget(c *cli.Context, do func(target Target, dataDir string) error) error {
 	if urls := c.String("url"); urls != "" {
 		target := Target{Name: "broker", URLs: strings.Split(urls, ","), PIDs: c.IntSlice("pid")}

@@ -24,7 +24,7 @@ func compareCommand(binary string) *cli.Command {
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
 		"   mirrormq bench compare --against old=/usr/bin/mirrormq --driver lean --no-worse\n\n" +
-		"With --no-worse the command fails unless the ratios of this build to that build are:\n" +
+		"With --no-worse the command fails unless the ratios of this build to the other build are:\n" +
 		report.Bounds() + ".\n\n" +
 		"NAME=URL is any running AMQP 0-9-1 broker. Add the URLs of the other brokers in its\n" +
 		"cluster, and the process ids if they run on this machine. Without process ids, its\n" +
@@ -47,10 +47,10 @@ func compareCommand(binary string) *cli.Command {
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster: 1 or 3"},
 			connectionsFlag(),
 			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "number of rounds (A B, B A, …)"},
-			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and name the figures"},
+			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and list the figures that are worse"},
 			&cli.StringFlag{Name: "binary", Value: binary, Usage: "path of the mirrormq program to start"},
 			&cli.StringFlag{Name: "json", Usage: "write everything measured to this `FILE` (durations in nanoseconds, sizes in bytes)"},
-			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; it opens from disk"},
+			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; the page needs no web server"},
 			&cli.StringFlag{Name: "history", Usage: "append a line of JSON with commit, machine, medians and ratios to this `FILE`"},
 			&cli.StringFlag{Name: "commit", Usage: "commit of the measured program, to record in the output files"},
 			&cli.StringFlag{Name: "dir", Usage: "directory below which brokers keep their data (default: the system's temporary one)"},
@@ -103,7 +103,7 @@ func compareAction(c *cli.Context) error {
 			break
 		}
 	}
-	// Results from before a failure are still valid, so publish them.
+	// Results from before a failure are still valid, so print and save them.
 	if err = errors.Join(err, publish(c, document)); err != nil || !c.Bool("no-worse") {
 		return err
 	}

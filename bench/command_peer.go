@@ -35,7 +35,7 @@ func peerCommand() *cli.Command {
 					&cli.StringFlag{Name: "http", Usage: "address for monitoring"},
 					&cli.StringFlag{Name: "cluster", Usage: "address for routes"},
 					&cli.StringSliceFlag{Name: "route", Usage: "a member's address for routes"},
-					&cli.BoolFlag{Name: "sync-always", Usage: "sync each write before the answer"},
+					&cli.BoolFlag{Name: "sync-always", Usage: "sync each write before acknowledging it"},
 				},
 				Action: func(c *cli.Context) error {
 					return peer.JetStream(c.Context, peer.JetStreamConfig{

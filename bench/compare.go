@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// inDirectory calls do with a new directory below dir, and then removes the new directory. An empty
-// dir means the system's temporary directory.
+// inDirectory creates a directory below dir, passes it to the callback, and then removes it. An
+// empty dir means the system's temporary directory.
 func inDirectory(dir string, do func(own string) error) error {
 	own, err := os.MkdirTemp(dir, "mirrormq-bench-")
 	if err != nil {
@@ -27,8 +27,8 @@ func inDirectory(dir string, do func(own string) error) error {
 // before a broker binds it.
 const startTries = 3
 
-// WithCluster starts the given number of brokers in a new directory below dir and calls do. It then
-// stops the brokers and removes the directory, even after an error.
+// WithCluster starts the given number of brokers in a new directory below dir and runs the
+// callback. It then stops the brokers and removes the directory, even after an error.
 func WithCluster(ctx context.Context, program launch.Program, dir string, brokers int, do func(*launch.Cluster) error) error {
 	for try := 1; ; try++ {
 		started := false
@@ -48,7 +48,8 @@ func WithCluster(ctx context.Context, program launch.Program, dir string, broker
 	}
 }
 
-// useAndEnd stops the cluster after do, or kills it when do fails.
+// useAndEnd runs the callback and then stops the cluster. If the callback fails, useAndEnd kills
+// the cluster instead.
 func useAndEnd(ctx context.Context, cluster *launch.Cluster, do func(*launch.Cluster) error) error {
 	if err := do(cluster); err != nil {
 		tail := cluster.Tail(2048)

@@ -15,7 +15,7 @@ type consumer struct {
 	in  driver.Consumer
 
 	received atomic.Uint64
-	ready    chan struct{} // closed once the field "in" is set
+	ready    chan struct{} // closed once the driver's consumer is stored above
 	unacked  int
 	lastTag  uint64
 	latency  *latencyShard

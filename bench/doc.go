@@ -27,7 +27,7 @@
 // docs/benchmarks.md has figures for users. These findings, on two cores, explain them:
 //
 //   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only a quarter
-//     faster than ours. The lean driver costs far less than amqp091-go.
+//     faster than ours. The driver in driver/lean.go uses far less CPU than amqp091-go.
 //   - At full load about 100 messages share each fsync. Two kinds of overhead remain. One is
 //     copying: by the NATS server between brokers (3 to 4 %), and by raft (1 %). The other is the
 //     wait for one batch's fsync before the next batch is built.

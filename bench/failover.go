@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// victim returns the index of the broker that the run will kill, or nil.
+// victim returns the index of the broker that the run will kill, or nil if it kills none.
 func (r *run) victim(ctx context.Context, target Target) (*int, error) {
 	if r.KillAfter <= 0 {
 		return nil, nil

@@ -41,8 +41,8 @@ func (r IdleReport) Write(w io.Writer) error {
 // started later inherit the limit. Raising the limit may need privileges.
 func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
-// Idle opens connections with the given number of channels each, leaves them idle for the duration
-// "settle", and reports the broker's memory. In this process, amqp091-go uses a few goroutines and
+// Idle opens connections with the given number of channels each, leaves them idle for the given
+// duration, and reports the broker's memory. In this process, amqp091-go uses a few goroutines and
 // buffers for each connection.
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
 	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
@@ -60,7 +60,7 @@ func Idle(ctx context.Context, target Target, connections, channels int, settle 
 	conns, err := open(connections, func(int) (*amqp.Connection, error) { return openIdle(ctx, target.URLs[0], channels) })
 	defer func() { _ = closeClients(conns) }() // the measurement is over
 	if err != nil {
-		return result, fmt.Errorf("bench: %d of %d connections: %w", len(conns), connections, err)
+		return result, fmt.Errorf("bench: opened only %d of %d connections: %w", len(conns), connections, err)
 	}
 	result.Opening = time.Duration(now() - start)
 	if err := base.Sleep(ctx, settle); err != nil {

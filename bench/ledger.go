@@ -93,7 +93,7 @@ func (l *ledger) problems(sent []uint64) []string {
 		}
 		lost += n - seen
 		if firstMissing != 0 && example == "" {
-			example = fmt.Sprintf(" (publisher %d's message %d is the first)", from, firstMissing)
+			example = fmt.Sprintf(" (the first is publisher %d's message %d)", from, firstMissing)
 		}
 	}
 	var problems []string

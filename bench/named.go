@@ -7,7 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// The What field describes the scenario, for help and reports.
+	// This field describes the scenario, for help and reports.
 	What string
 }
 
@@ -46,11 +46,11 @@ func Scenarios() []Named {
 			s.Publishers, s.Consumers, s.Window, s.Prefetch, s.Rate = 3, 3, 100, 100, 1500
 			s.WarmUp, s.Duration, s.KillAfter = 2*time.Second, 20*time.Second, 5*time.Second
 		}),
-		change("many-queues", "three brokers, 1,000 queues, each with a publisher at 10 messages a second and a consumer on connections of their own", 3, func(s *Scenario) {
+		change("many-queues", "three brokers, 1,000 queues, each with a consumer and a publisher (10 messages a second), one connection per client", 3, func(s *Scenario) {
 			s.Queues, s.Publishers, s.Consumers = 1000, 1000, 1000
 			s.Window, s.Prefetch, s.Rate = 100, 100, 10_000
 		}),
-		change("large-messages", "three brokers, 1 MiB a message, 2 publishers with 16 unconfirmed messages each, 2 consumers", 3, func(s *Scenario) {
+		change("large-messages", "three brokers, messages of 1 MiB, 2 publishers with 16 unconfirmed messages each, 2 consumers", 3, func(s *Scenario) {
 			s.Sizes, s.Window, s.Prefetch = Fixed(1<<20), 16, 16
 		}),
 	}

@@ -13,8 +13,8 @@ import (
 // queues and their clients one by one would take minutes.
 const openers = 16
 
-// each calls f for 0 to n-1 and returns the first error. The constant "openers" limits the number
-// of concurrent calls. After a failure no more calls begin.
+// each calls f for 0 to n-1, with limited concurrency (see openers), and returns the first error.
+// After a failure no more calls begin.
 func each(n int, f func(i int) error) error {
 	var next atomic.Int64
 	failed, fail := context.WithCancelCause(context.Background())

@@ -19,8 +19,8 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if the field "running" is set, which
-	// describes brokers that are already running. The load generator neither starts nor stops them.
+	// Program is started for each measurement. It is nil if the brokers are already running; the
+	// next field describes them in that case. The load generator neither starts nor stops them.
 	Program launch.Program
 	running *Target
 	// driver returns the driver for a cluster of the given size. It is nil if any AMQP driver works.
@@ -87,7 +87,8 @@ func (p Peer) supports(s Scenario) bool {
 	return !(p.isNull && s.Backlog) && !((p.isNull || p.running != nil) && s.KillAfter > 0)
 }
 
-// use calls do with the peer's brokers. It starts them first, unless they are already running.
+// use passes the peer's brokers to the callback. It starts them first, unless they are already
+// running.
 func (p Peer) use(ctx context.Context, dir string, brokers int, do func(Target) error) error {
 	if p.running != nil {
 		return do(*p.running)
@@ -131,7 +132,7 @@ func mirrorLeader(ctx context.Context, c *launch.Cluster, queue string) (int, er
 func indexOf(name string, brokers int) (int, error) {
 	number, err := strconv.Atoi(strings.TrimPrefix(name, "b"))
 	if err != nil || number < 1 || number > brokers {
-		return 0, fmt.Errorf("bench: the queue's leader is %q, not one of %d brokers", name, brokers)
+		return 0, fmt.Errorf("bench: the queue's leader is %q, not one of the %d brokers", name, brokers)
 	}
 	return number - 1, nil
 }
@@ -227,7 +228,7 @@ func get(ctx context.Context, url string) ([]byte, error) {
 
 // peersOf returns our build, followed by the peers in the list. NAME=PATH is another mirrormq
 // build, and NAME=URL is a running broker. It skips peers that are not installed, and returns the
-// reasons in the result "missing".
+// reason for each skipped peer in its second result.
 func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []error, err error) {
 	named, err := splitAgainst(list)
 	if err != nil {

@@ -71,8 +71,8 @@ func (p *publisher) onConfirm(tag uint64, multiple, ack bool) {
 	}
 }
 
-// publish sends messages until the channel "stop" is closed or the limit is reached (0 means no
-// limit). It then waits until all messages are confirmed.
+// publish sends messages until it is told to stop or reaches the limit (0 means no limit). It then
+// waits until all messages are confirmed.
 func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uint64) error {
 	random := rand.New(rand.NewPCG(p.run.id, uint64(p.id)))
 	body := newBody(p.run.Sizes.Largest(), uint64(p.id))
@@ -90,7 +90,7 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 				if err := p.pause(ctx, stop, time.Duration(due-at)); err != nil {
 					return err
 				}
-				continue // the channel "stop" may have been closed meanwhile
+				continue // the run may have told the publisher to stop during the pause
 			}
 			at, due = due, due+int64(p.interval)
 		}
@@ -112,8 +112,8 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 	return p.await(ctx, p.settled)
 }
 
-// pause waits until the next message is due or the channel "stop" is closed. A long wait ends
-// slightly early, so that the next call can wait out the remainder with the precise alarm.
+// pause waits until the next message is due or the publisher is told to stop. A long wait ends
+// slightly early, so that the next call can wait for the remaining time with the precise alarm.
 func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.Duration) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)

@@ -17,7 +17,7 @@ import (
 
 // ErrVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
 // order. The report has the details.
-var ErrVerification = errors.New("bench: the broker broke a promise")
+var ErrVerification = errors.New("bench: the broker failed verification")
 
 // Target is a broker to measure, or several that form a cluster.
 type Target struct {
@@ -137,9 +137,9 @@ func newRun(scenario Scenario) (*run, error) {
 	return &run{Scenario: scenario, id: rand.Uint64(), alarmTail: 3 * time.Millisecond}, nil
 }
 
-// withQueues declares the run's queues at the first broker and calls do. It deletes the queues at
-// the last broker, because a scenario may kill the first. It also deletes them after an interrupt,
-// because the broker may outlive the run.
+// withQueues declares the run's queues at the first broker and runs the callback. It deletes the
+// queues at the last broker, because a scenario may kill the first broker. It also deletes them
+// after an interrupt, because the broker may outlive the run.
 func (r *run) withQueues(ctx context.Context, target Target, do func() error) error {
 	if err := r.administer(target.URLs[0], driver.Admin.Declare); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (r *run) withQueues(ctx context.Context, target Target, do func() error) er
 	case err != nil && ctx.Err() == nil:
 		return err // the broker may be dead, and a failed deletion would only add noise
 	case r.KillAfter > 0:
-		return err // the run started these brokers, and has killed one
+		return err // no need to delete: the run started these brokers itself, and has killed one
 	}
 	deleting := r.administer(target.URLs[len(target.URLs)-1], driver.Admin.Delete)
 	if err != nil {
@@ -336,9 +336,9 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	return r.endMeasuring(ctx, target, before, result)
 }
 
-// wait waits until the duration has passed or the number of confirms reaches the argument
-// "confirmed". Zero disables either bound; if both are zero, wait returns at once. The second bound
-// is reached only when the consumers have also received that many messages.
+// wait waits until the duration has passed, or until the given number of messages have been both
+// confirmed and received by the consumers. Zero disables either condition; if both arguments are
+// zero, wait returns at once.
 func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64) error {
 	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
 		return nil
@@ -397,7 +397,8 @@ func (r *run) catchUp(ctx context.Context) error {
 	return until(ctx, func() bool { return r.caughtUp(sum(r.publishers, sentOf)) })
 }
 
-// until polls done every millisecond. It returns the cause of ctx if ctx ends first.
+// until checks the condition every millisecond until it holds. It returns the cause of ctx if ctx
+// ends first.
 func until(ctx context.Context, done func() bool) error {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()

@@ -18,8 +18,8 @@ import (
 )
 
 // Errors in this file never quote a URL or anything that may be part of one, because a URL may hold
-// a password. A URL with unescaped special characters splits into pieces that look like other items
-// of --against.
+// a password. If a URL has unescaped special characters, the parser of --against splits it into
+// pieces that look like separate items.
 
 // urlStart matches the start of a URL of any scheme, to tell URLs from paths.
 var urlStart = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://`)

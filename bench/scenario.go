@@ -44,7 +44,7 @@ type Scenario struct {
 	// Rate is the total of all publishers, in messages per second; 0 means as fast as the window
 	// allows (a closed loop). With a rate, each message has a scheduled time. Its latency counts from
 	// that time, even if the publisher was blocked. So a one-second stall shows in all messages of
-	// that second, not just in one (no coordinated omission).
+	// that second, not just in one. This avoids the measuring error known as coordinated omission.
 	Rate float64
 	// KillAfter is the time into the measurement at which the first queue's leader is killed; 0 means
 	// never. No client connects to that broker. The report shows how long the clients of the other
@@ -66,8 +66,8 @@ type Scenario struct {
 	Driver driver.Driver
 }
 
-// Throughput returns the main scenario for comparisons with RabbitMQ. Two publishers keep up to 500
-// messages unconfirmed, and two consumers ack each message.
+// Throughput returns the main scenario for comparisons with RabbitMQ. Two publishers each keep up
+// to 500 messages unconfirmed, and two consumers ack each message.
 func Throughput() Scenario {
 	return Scenario{
 		Name: "throughput", Publishers: 2, Consumers: 2, Queues: 1, QueueType: "quorum",
@@ -101,11 +101,11 @@ func (s *Scenario) validate() error {
 	case s.Sizes.Smallest() < MinimumSize:
 		return fmt.Errorf("bench: size is %d bytes, must be at least %d", s.Sizes.Smallest(), MinimumSize)
 	case s.Prefetch > 65535:
-		return fmt.Errorf("bench: prefetch is %d, AMQP allows 65535", s.Prefetch)
+		return fmt.Errorf("bench: prefetch is %d, but AMQP allows at most 65535", s.Prefetch)
 	case s.AckEvery > s.Prefetch:
-		return fmt.Errorf("bench: acking every %d with prefetch %d would never ack", s.AckEvery, s.Prefetch)
+		return fmt.Errorf("bench: ack-every is %d, which is above the prefetch of %d, so a consumer would never ack", s.AckEvery, s.Prefetch)
 	case s.Consumers < 0 || s.Rate < 0 || s.WarmUp < 0 || s.KillAfter < 0 || s.Rest < 0 || s.Connections < 0:
-		return errors.New("bench: consumers, connections, rate, warm-up, rest and the time of a kill can't be negative")
+		return errors.New("bench: consumers, connections, rate, warm-up, rest and kill-after can't be negative")
 	case s.Connections > 0 && s.Duration <= 0:
 		return errors.New("bench: an idle scenario needs a duration")
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check

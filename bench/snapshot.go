@@ -38,7 +38,7 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 }
 
 // endMeasuring ends the measurement. It stores in result how much the counters have grown since the
-// snapshot "before".
+// given snapshot.
 func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, result *report.Report) error {
 	s, err := r.snapshot(ctx, target)
 	r.phase.Store(draining)
@@ -71,7 +71,7 @@ func grown(before, after int64) int64 {
 const sampleEvery = 100 * time.Millisecond
 
 // sample appends the current rates to result.Course at intervals of sampleEvery, until the returned
-// function is called. Times are relative to the snapshot "start".
+// function is called. Times are relative to the given snapshot.
 func (r *run) sample(start snapshot, result *report.Report) (stop func()) {
 	done := make(chan struct{})
 	var sampling sync.WaitGroup

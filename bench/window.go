@@ -22,7 +22,8 @@ type window struct {
 
 func newWindow(size int) *window {
 	// Allocate twice the size: with out-of-order confirms, the oldest tag may stay unconfirmed while
-	// newer tags come and go. In addition, window.full checks that no slot is overwritten.
+	// newer tags are published and confirmed. In addition, window.full ensures that no slot is
+	// overwritten.
 	w := &window{sentAt: make([]atomic.Int64, 2*size), wake: make(chan struct{}, 1)}
 	w.mu.oldest = 1
 	return w

@@ -31,15 +31,16 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// ErrNewcomer is the failure of a broker that discovers that it has lost its data. The caller
+// ErrNewcomer is the fatal error of a broker that discovers that it has lost its data. The caller
 // should restart the broker, which then comes back as a new member.
 var ErrNewcomer = cluster.ErrDataLost
 
-// ErrRemoved is the failure of a broker that was removed from its cluster. The broker can't restart
-// with its data.
+// ErrRemoved is the fatal error of a broker that was removed from its cluster. The broker can't
+// restart with its data.
 var ErrRemoved = cluster.ErrRemoved
 
-// ErrLost is the failure of a broker whose cluster was recovered from another broker: see Survivor.
+// ErrLost is the fatal error of a broker whose cluster was recovered without it, from the data of
+// another broker. See Survivor.
 var ErrLost = cluster.ErrLost
 
 // ErrDefinitions is returned when a definitions file can't be applied.
@@ -60,7 +61,7 @@ type Broker struct {
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
 	groups   base.Table[entry.GroupID, *queuegroup.Group] // the local queue groups
 
-	// The broker's components, in the order in which the start method creates them.
+	// The broker's components, in the order in which Broker.start creates them.
 	certificates certificateSources
 	listeners    *listeners.Set
 	log          *log.Log

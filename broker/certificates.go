@@ -19,8 +19,8 @@ func (s certificateSources) all() []*certificates.Source {
 }
 
 // openCertificates reads all certificate files. On an error, it still returns the sources that it
-// could read.
-// The argument "joined" is passed on as certificates.Config.Joined.
+// could read. The argument returns the hosts of the cluster's current members; it is passed on as
+// certificates.Config.Joined.
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
 	if c.TLSCert != "" {

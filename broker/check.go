@@ -32,7 +32,7 @@ type Outlook struct {
 	Copies, Groups int
 	// Backbone is the address on which the broker would listen for other brokers. It is "" if the
 	// broker is alone or uses NATS. Awaited is true if the host name in Backbone doesn't resolve to
-	// this machine yet. The broker would then wait until the name does.
+	// this machine yet. In that case the broker would wait until the name resolves to this machine.
 	Backbone string
 	Awaited  bool
 	// MaxConnections is how many AMQP connections can be open.
@@ -50,7 +50,7 @@ type Certificate struct {
 }
 
 // Check reports what Start would do with c, and joins all problems into one error. It changes
-// nothing, but briefly binds each listen address.
+// nothing, but briefly binds each of the addresses that the broker would listen on.
 //
 // Check reads very little of the log; use log.Verify to detect damage. It is not an error if a
 // running broker holds the data directory and the listen addresses, since c may be meant for that

@@ -80,8 +80,8 @@ type Config struct {
 	// fewer. An existing data directory keeps its number of copies.
 	Copies int
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.
-	// Default 16 MiB, at most 512 MiB. A broker refuses bodies above a sixteenth of its
-	// machine's memory in any case.
+	// Default 16 MiB, at most 512 MiB. Regardless of this setting, a broker refuses bodies larger
+	// than a sixteenth of its machine's memory.
 	MaxMessageSize int64
 	// MemoryLimit is the memory use in bytes above which publishers are blocked. Default: 40 % of the
 	// machine's memory.
@@ -100,7 +100,8 @@ type Config struct {
 	// the process's limit on open files allow.
 	MaxConnections int
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
-	// nacked. The wait for a leader counts only while no earlier publish completes. Default 30 s.
+	// nacked. Time spent waiting for a leader counts only while earlier publishes make no progress.
+	// Default 30 s.
 	PublishTimeout time.Duration
 	// CommitDelay is how long a publish may wait, counted from the previous batch, so that more
 	// publishes share its write and fsync. Default 0: no delay.
@@ -127,13 +128,14 @@ type Config struct {
 	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
 	// LoadDefinitions is a definitions file in RabbitMQ's export format. It is applied before clients
-	// are served, unless it is the file that the cluster applied last. Default: none.
+	// are served, unless the cluster's most recently applied file had the same content. Default: none.
 	LoadDefinitions string
 	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
-	// Clock is the wall clock. It measures the time during which no broker ran, for the expiry of
-	// messages and producers. A running broker uses elapsed time instead. Default: time.Now.
+	// Clock is the wall clock. After a restart, the broker uses it to measure how long no broker ran,
+	// because that time counts towards the expiry of messages and producers. While the broker runs, it
+	// uses elapsed time instead. Default: time.Now.
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
@@ -212,8 +214,9 @@ func (c Config) readDefinitions() (f definitions.StartupConfig, _ error) {
 	return f, nil
 }
 
-// withOpened adjusts the configuration of a broker that started standalone and was later opened for
-// other brokers to join. Such a broker restarts as if it had joined its cluster.
+// withOpened adjusts the configuration of a broker that started standalone and was later opened
+// (`cluster open`), so that other brokers can join it. Such a broker restarts as if it had joined
+// its own cluster.
 func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil

@@ -28,8 +28,8 @@ func (AMQP091) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) 
 // OpenAdmin implements Driver.
 func (Lean) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) }
 
-// published returns the route for basic.publish: a fanout exchange needs no
-// routing key.
+// published returns the route to use in basic.publish. If the route has an exchange, the queue name
+// is cleared, because a fanout exchange needs no routing key.
 func (r Route) published() Route {
 	if r.Exchange != "" {
 		r.Queue = ""

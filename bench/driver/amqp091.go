@@ -86,7 +86,7 @@ func (AMQP091) OpenPublisher(url string, to Route, confirmed func(tag uint64, mu
 		return nil, errors.Join(fmt.Errorf("driver: confirm.select: %w", err), c.close())
 	}
 	p := &amqpPublisher{channel: c, to: to.published()}
-	// amqp091-go splits the broker's multiple confirms into single ones.
+	// If one confirm from the broker covers several tags, amqp091-go splits it into single confirms.
 	confirms := c.ch.NotifyPublish(make(chan amqp.Confirmation, 1024))
 	p.confirms.Go(func() {
 		for confirm := range confirms {

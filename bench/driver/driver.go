@@ -1,5 +1,5 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
-// choose. Lean uses less CPU, which leaves more for the measured broker. JetStream talks to NATS
+// choose. Lean uses less CPU, which leaves more for the broker under test. JetStream talks to NATS
 // servers, which don't speak AMQP. The package measures nothing itself.
 package driver
 
@@ -7,13 +7,13 @@ package driver
 type Driver interface {
 	// OpenAdmin opens a connection for declaring and deleting.
 	OpenAdmin(url string) (Admin, error)
-	// OpenPublisher opens a connection with publisher confirms. The driver calls the callback
-	// "confirmed" from a single goroutine. Tags count the publishes from 1. If multiple is true, the
+	// OpenPublisher opens a connection with publisher confirms. The driver calls the callback for each
+	// confirm, from a single goroutine. Tags count the publishes from 1. If multiple is true, the
 	// confirm also covers all earlier tags.
 	OpenPublisher(url string, to Route, confirmed func(tag uint64, multiple, ack bool)) (Publisher, error)
 	// OpenConsumer opens a connection and consumes from the route's queue with manual acks and the
-	// given prefetch. The driver calls the callback "deliver" from a single goroutine. The body is
-	// valid until the callback returns.
+	// given prefetch. The driver calls the callback for each delivery, from a single goroutine. The
+	// body is valid until the callback returns.
 	OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error)
 }
 

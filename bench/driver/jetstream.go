@@ -146,7 +146,7 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 	return nil
 }
 
-// retried calls do until it succeeds or ctx ends, and returns the last error.
+// retried runs the callback until it succeeds or ctx ends, and returns the last error.
 func retried(ctx context.Context, do func() error) error {
 	poll := time.NewTicker(100 * time.Millisecond)
 	defer poll.Stop()
@@ -215,7 +215,8 @@ const notExpected = 10060
 
 // awaitStream waits until publishes on this connection reach the stream. The wait is needed because
 // the other servers learn of a new stream later than the server that created it. awaitStream probes
-// with a message that deliberately expects a different stream, so the message is never stored.
+// with a message whose header deliberately names a different stream, so the server refuses the
+// message and never stores it.
 func (c *natsConn) awaitStream(stream string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
@@ -337,7 +338,7 @@ func (c *jetStreamConsumer) take(m jetstream.Msg) Delivery {
 	return Delivery{Tag: c.mu.tag, Redelivered: err == nil && metadata.NumDelivered > 1, Body: m.Data()}
 }
 
-// Ack acks each message on its own: a work queue's consumer has no multiple ack.
+// Ack acks each message separately, because a work queue's consumer can't ack several at once.
 func (c *jetStreamConsumer) Ack(tag uint64, multiple bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

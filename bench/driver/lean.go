@@ -30,7 +30,7 @@ const (
 	leanTimeout = 10 * time.Second
 )
 
-// leanConn is a connection with a channel. The method listen starts its reading goroutine; until
+// leanConn is a connection with one channel. leanConn.listen starts the reading goroutine; until
 // then, the caller does the reading.
 type leanConn struct {
 	conn     net.Conn
@@ -40,7 +40,7 @@ type leanConn struct {
 	closing  atomic.Bool
 	reading  sync.WaitGroup
 
-	// mu guards the buffer "out", because publishes, acks and the close come from several goroutines.
+	// mu guards the output buffer, because several goroutines publish, ack and close the connection.
 	// mu is held during writes, so that the bytes keep their order.
 	mu  sync.Mutex
 	out []byte
@@ -66,7 +66,7 @@ func dialLean(url string) (*leanConn, error) {
 	return c, nil
 }
 
-// handshake opens connection and channel (AMQP 0-9-1 section 2.2.4).
+// handshake opens the connection and its channel (AMQP 0-9-1 section 2.2.4).
 func (c *leanConn) handshake(uri amqp091.URI) error {
 	c.out = append(c.out, amqp.ProtocolHeader...)
 	if err := c.flush(); err != nil {

@@ -6,13 +6,13 @@ import (
 	"sync"
 )
 
-// nullFrameMax is RabbitMQ's default, and MirrorMQ's.
+// nullFrameMax is the default maximum frame size of both RabbitMQ and MirrorMQ.
 const nullFrameMax = 131072
 
 // Null serves AMQP 0-9-1 on the listener until ctx ends. It does the minimum work: it parses a
-// publish, hands it to one consumer with credit in each queue, and confirms it. It stores and
-// mirrors nothing, and drops messages for queues without consumers. So a run against it measures
-// only the machine, the network stack and the client; no broker is faster.
+// publish, hands the message to one consumer with credit in each queue, and sends the confirm. It
+// stores and mirrors nothing, and drops messages for queues without consumers. So a run against it
+// measures only the machine, the network stack and the client; no broker is faster.
 //
 // It supports queues and fanout exchanges, which it never deletes, and one channel per connection.
 // It accepts any user. A connection that publishes to its own consumer may deadlock.
@@ -111,7 +111,7 @@ func (q *nullQueue) detach(c *nullConsumer) {
 	q.changed.Broadcast()
 }
 
-// settle gives credit back. Consumers settle in order, so counting is enough.
+// settle returns credit to the consumer. Consumers ack in order, so a count of their acks is enough.
 func (q *nullQueue) settle(c *nullConsumer, tag uint64, multiple bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 // nullBuffer bounds the bytes buffered for a slow client. The buffer may exceed it by one message.
 const nullBuffer = 1 << 20
 
-// nullConn is a client's connection. All fields except "out" belong to the reading goroutine.
+// nullConn is a client's connection. All fields except the output buffer belong to the reading
+// goroutine.
 type nullConn struct {
 	broker *nullBroker
 	conn   net.Conn

@@ -11,7 +11,7 @@ import (
 // compared with the first.
 type Comparison struct {
 	Scenario string
-	// The What field describes the scenario.
+	// This field describes the scenario.
 	What    string
 	Reports [][]Report
 }
@@ -54,7 +54,7 @@ var Figures = []Figure{
 	{"client CPU µs/msg", "load_cpu_us", func(r Report) float64 { return positiveOrUnknown(microseconds(perMessage(r.LoadCPU, r.through()))) }, "%.1f"},
 }
 
-// sentRate returns Rate, or -1 for an idle scenario.
+// sentRate returns Report.Rate, or -1 for an idle scenario.
 func sentRate(r Report) float64 {
 	if r.Connections > 0 {
 		return -1

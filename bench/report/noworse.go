@@ -9,21 +9,21 @@ import (
 	"text/tabwriter"
 )
 
-// ErrWorse is wrapped in NoWorse's error when a bound is missed.
+// ErrWorse is wrapped in NoWorse's error when a ratio is outside its allowed range.
 var ErrWorse = errors.New("worse than before")
 
 // bound limits how far the ratio of two builds' medians may differ from 1.
 type bound struct {
 	key string // a Figure.Key
-	// least and most are the smallest and largest ratio allowed. Only one of them is set.
+	// These are the smallest and the largest ratio allowed. Only one of them is set.
 	least, most float64
 	// optional is set for a figure that some builds don't report.
 	optional bool
 }
 
-// allocationNoise is the tolerance for allocations per message. Most allocations are per log entry,
-// and the number of messages in an entry depends on timing. On a quiet machine, the medians of two
-// identical builds differ by 0.4 %, and single rounds by up to 3 %.
+// allocationNoise is the tolerance for allocations per message. Most allocations happen once per log
+// entry, and the number of messages in an entry depends on timing. On a quiet machine, the medians
+// of two identical builds differ by 0.4 %, and single rounds by up to 3 %.
 const allocationNoise = 0.02
 
 // These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little
@@ -92,10 +92,10 @@ func (b bound) missedBy(ratio float64) float64 {
 	return ratio - b.most
 }
 
-// NoWorse compares the first broker's medians with the medians of an earlier build. The argument
-// "before" is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
-// lists each missed bound, and by how much it was missed. A figure that was not measured counts as
-// missed, unless it is optional.
+// NoWorse compares the first broker's medians with the medians of an earlier build. The last
+// argument is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
+// lists each missed bound, and by how much it was missed. If a figure was not measured, its bound
+// counts as missed, unless the figure is optional.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

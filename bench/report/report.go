@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 )
 
-// Latency sums up a distribution of latencies.
+// Latency summarizes a distribution of latencies.
 type Latency struct {
 	Count         int64
 	P50, P99, Max time.Duration
@@ -68,7 +68,7 @@ type Report struct {
 	// RSS is the broker's memory at the end of the measurement, in bytes. PeakRSS is its peak since
 	// the broker started.
 	RSS, PeakRSS int64
-	// RestedRSS is the brokers' memory after a rest without clients, or 0 if not measured.
+	// RestedRSS is the brokers' memory after some time without clients, or 0 if not measured.
 	RestedRSS int64
 	// The next four fields are set only in idle scenarios. Connections and Queues count the unused
 	// connections and queues. Alone is the brokers' resource usage without these connections and
