@@ -69,8 +69,8 @@ func trafficRates(r *rate[traffic]) (in, out httpapi.Rate) {
 	return r.of(func(t *traffic) uint64 { return t.in }), r.of(func(t *traffic) uint64 { return t.out })
 }
 
-// sampled is a rate with the number of the sampling round that last updated it. If that round is
-// not the latest one, the object is gone.
+// sampled is an object's rate, with the number of the sampling round that last updated the rate. If
+// that round is not the latest one, the object no longer exists.
 type sampled[T any] struct {
 	rate[T]
 	round         uint64
@@ -206,7 +206,7 @@ type queueSample struct {
 	bytes, consumers uint64 // not kept in the history
 	oldest           time.Time
 	needs            attention
-	stale            bool       // see Queue.Stale
+	stale            bool       // the leader did not answer, so the counters are the last known ones
 	known            knownRates // the rates that can be computed since the previous sample
 	epoch            uint64
 }
@@ -222,8 +222,8 @@ const (
 )
 
 // knownRatesOf returns which rates can be computed from a queue's last two samples. A new queue's
-// rates are 0 until it has two samples. Set "joined" if this is the first sample that this broker
-// takes, and other brokers may have served the queue earlier.
+// rates are 0 until it has two samples. The argument joined must be true if this broker is taking
+// its first sample and other brokers may have served the queue earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
 	case joined, r.before.stale, r.after.stale:

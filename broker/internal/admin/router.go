@@ -22,8 +22,8 @@ type route struct {
 }
 
 // routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, the GET
-// handlers wait for a concurrency slot. Requests from other brokers bypass the slots, because two
-// brokers whose slots are all taken could otherwise wait for each other.
+// handlers wait for a concurrency slot. Requests from other brokers bypass the slots. If they did
+// not, two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
@@ -171,8 +171,8 @@ const apiPrefix = "/api/"
 
 func isAPI(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, apiPrefix) }
 
-// router finds the route of a request. http.ServeMux does not fit: it redirects unclean paths,
-// although a name may be "..", and its 404 is plain text.
+// router finds the route of a request. http.ServeMux is unsuitable: it redirects a path that
+// contains "..", which is a valid object name, and its 404 response is plain text.
 type router struct {
 	routes   []route
 	segments [][]string // each route's path, split at slashes

@@ -31,8 +31,8 @@ type Config struct {
 	// SampleInterval is the time between two samples of the counters that
 	// rates are computed from. 0 means DefaultSampleInterval.
 	SampleInterval time.Duration
-	// Token gives administrator rights to clients on this machine that present it. They need no user
-	// account. "" disables the token.
+	// Token is a secret that gives administrator rights to a client on this machine. Such a client
+	// needs no user account. "" disables the token.
 	Token string
 	// Prove is the handler through which the command-line tool verifies the broker's identity before
 	// the tool sends the Token. Prove may be nil.

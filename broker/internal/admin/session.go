@@ -32,8 +32,8 @@ const (
 )
 
 // cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
-// to all of its ports. The cookie for HTTPS has a different name, because browsers don't let an HTTP
-// response overwrite a Secure cookie.
+// to every port of that host. The cookie for HTTPS has a different name, because browsers don't let
+// an HTTP response overwrite a Secure cookie.
 func cookieName(key string, secure bool) string {
 	sum := sha256.Sum256([]byte(key))
 	name := "mirrormq-" + hex.EncodeToString(sum[:4])

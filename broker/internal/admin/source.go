@@ -13,19 +13,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Authenticator decides who may use the HTTP side.
+// Authenticator decides who may use the HTTP API.
 type Authenticator interface {
-	// Authenticate returns nil if the password is correct and the user may connect from the address
-	// "remote". The user "guest" may connect only from loopback. Authenticate is called once per
+	// Authenticate returns nil if the password is correct and the user may connect from the given
+	// address. The user "guest" may connect only from loopback. Authenticate is called once per
 	// request, from many goroutines, and may block until ctx ends.
 	//
 	// The error's text is for the log, never for the client; a base.Logged error is already logged.
 	// The error wraps base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
-	// Admit returns nil if the user may connect from the address "remote".
+	// Admit returns nil if the user may connect from the given address.
 	Admit(user string, remote net.Addr) error
 	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, it
-	// generates one if "create" is set, and returns "" otherwise.
+	// generates one when create is true, and returns "" when create is false.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64
@@ -165,9 +165,10 @@ type Rules interface {
 
 // Importer is the part of a Source that imports definitions.
 type Importer interface {
-	// Import applies the definitions atomically. ErrInvalid and ErrRefused name the offending object.
-	// Existing users, permissions, policies, limits and parameters are overwritten; other existing
-	// objects are kept even if they differ. The user "by" gets full permissions in new vhosts.
+	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error says which object
+	// caused it. Existing users, permissions, policies, limits and parameters are overwritten; other
+	// existing objects are kept even if they differ. The last argument is the user who gets full
+	// permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error)
 }
 
@@ -187,8 +188,8 @@ type Backups interface {
 //
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
-	// Browse returns up to "count" messages without delivering them. It returns at most "payload"
-	// bytes of each body. The user is "" for the local operator.
+	// Browse returns messages without delivering them. The last two arguments limit the number of
+	// messages and the bytes returned of each body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)

@@ -43,8 +43,8 @@ func propertiesKey(key string, arguments map[string]any) string {
 }
 
 // bindingNamed returns the binding whose properties key is name, or nil. Some clients escape the
-// key again for the path and others don't, so both forms match. A "+" is first matched literally,
-// and then as a space, because RabbitMQ encodes a space as "+".
+// key again for the URL path and others don't, so both forms match. A "+" is first matched
+// literally, and then as a space, because RabbitMQ encodes a space as "+".
 func bindingNamed(list []httpapi.Binding, name string) *httpapi.Binding {
 	escaped, hash, _ := strings.Cut(name, "~")
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {

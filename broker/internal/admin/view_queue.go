@@ -9,7 +9,8 @@ import (
 )
 
 // queueViewer returns a function that builds a queue's view with the requested history. If the
-// history would be too large for the given number of queues, it writes an error response.
+// history would be too large for the given number of queues, queueViewer writes an error response
+// and returns false.
 func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*httpapi.Queue) httpapi.Queue, ok bool) {
 	requested := windowsOf(r)
 	if queues*requested.numbers(s.rates.interval) > maxNumbers {

@@ -34,7 +34,8 @@ const freeSpaceInterval = 5 * time.Second
 type Config struct {
 	// Data is a directory on the watched disk.
 	Data string
-	// MemoryLimit is the most memory to use, and DiskFreeLimit the least free space, in bytes.
+	// MemoryLimit is the maximum memory use. DiskFreeLimit is the minimum free disk space. Both are
+	// in bytes.
 	MemoryLimit, DiskFreeLimit int64
 	Log                        *log.Log
 	// FreeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
@@ -47,7 +48,7 @@ type Monitor struct {
 	Config
 	memory, disk         atomic.Bool
 	usedMemory, freeDisk atomic.Int64
-	// Watch owns the fields below.
+	// Only the goroutine that runs Watch uses the fields below.
 	freedAt time.Time
 	garbage garbageCheck
 }
@@ -75,8 +76,8 @@ type garbageCheck struct {
 	over int // consecutive checks above the limit
 }
 
-// The method "used" returns the result of measure. If the result is above the limit, it collects
-// garbage and measures again, unless it collected a moment ago.
+// The method "used" returns the result of measure. If the result is above the limit, the method
+// collects garbage and measures again, but only once in collectEvery consecutive checks.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()
 	if limit <= 0 || used <= limit {
@@ -91,8 +92,8 @@ func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) i
 	return measure()
 }
 
-// Watch checks memory and disk until ctx ends. Whenever Reason changes, Watch passes the new value
-// to the callback "changed".
+// Watch checks memory and disk until ctx ends. Whenever the result of Reason changes, Watch passes
+// the new value to the callback.
 func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()

@@ -47,9 +47,9 @@ func (ch *channel) basicReject(arguments []byte) error {
 	return ch.settle(m.DeliveryTag, false, nacked(m.Requeue))
 }
 
-// settle removes the delivery with the given tag from the channel's unacked deliveries. If
-// "multiple" is set, it also removes all earlier ones. The connection's next flush submits the
-// settlements. In tx mode the settlements wait for tx.commit instead.
+// settle removes the delivery with the given tag from the channel's unacked deliveries. If the
+// client set the multiple flag, settle also removes all earlier deliveries. The connection's next
+// flush submits the settlements. In tx mode the settlements wait for tx.commit instead.
 func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
 	one := func(tag uint64, d unackedDelivery) {
 		if ch.tx != nil {

@@ -21,13 +21,14 @@ type Metadata interface {
 	// what it reads, except *topology.Queue and *topology.Exchange records, which are
 	// immutable.
 	View(f func(*topology.State))
-	// Version changes with every change of the topology: a route that was
-	// computed under the same version is still right.
+	// Version returns a number that changes with every change of the topology. A computed route
+	// stays valid as long as that number is the same.
 	Version() uint64
 	// Relocations returns a number that changes with every step of a queue's relocation. That number
 	// changes before Version does.
 	Relocations() uint64
-	// FormatLevel returns the level of the formats that may be written: see topology.FormatLevel.
+	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
+	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
 	// Change proposes ops, which the topology.Append… functions build. It returns their results once
 	// this broker has applied the ops.
@@ -50,7 +51,7 @@ type Metadata interface {
 	// QueueCounts returns the numbers of ready messages and of consumers of q. The
 	// error is queue.ErrNoQueue when q is registered but its group does not have it.
 	QueueCounts(ctx context.Context, q *topology.Queue) (ready uint64, consumers int, err error)
-	// UnregisterMissing removes q from the registry if its group does not have it.
+	// UnregisterMissing removes q from the registry if q does not exist in its group.
 	UnregisterMissing(ctx context.Context, q *topology.Queue) error
 	// MemoryGroup returns this broker's group of in-memory queues.
 	MemoryGroup() entry.GroupID
@@ -63,7 +64,7 @@ type Group interface {
 	// Submit hands over ops. The messages in Submission.Settlements stop counting toward the prefetch
 	// at once, before the ops are committed.
 	Submit(*gateway.Submission)
-	// Attach adds a consumer. The callback "done" runs before the consumer's first delivery.
+	// Attach adds a consumer. The callback runs before the consumer's first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
 	// Detach removes a consumer. No delivery arrives after done is called.
 	Detach(id queue.ConsumerID, done func())
@@ -73,21 +74,22 @@ type Group interface {
 	// queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
-	// consumer, the argument "written" lists those messages, and Credit settles them.
+	// consumer, the last argument lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
 	// Limit sets a channel's shared prefetch (basic.qos with global=true).
 	Limit(channel queue.ChannelID, prefetch uint32)
 	// Get takes one message for basic.get. GetReply.Written, if set, has to be called
 	// when the message is written to the socket.
 	Get(q entry.QueueID, channel queue.ChannelID, noAck bool, done func(gateway.GetReply))
-	// DeadLetter hands over messages that the channel rejected. The caller submits no op for them.
-	// The callback "done" runs when they are dead-lettered, or when the broker stops.
+	// DeadLetter hands over messages that the channel rejected. The caller must not also submit an op
+	// that settles them. The callback runs when they are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
 	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
-	// "done" runs when the requeue is applied.
+	// runs when the requeue is applied.
 	CloseChannel(channel queue.ChannelID, done func())
-	// OwnershipOf reports whether the channel still owns a delivery that arrived before this process
-	// was paused. "arrived" and "now" are epochs of the pause detector; see stale.go.
+	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
+	// During a long pause the leader may give the message to another consumer. The last two arguments
+	// are the pause detector's epoch when the delivery arrived, and its current epoch; see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 
@@ -97,6 +99,7 @@ type Bodies interface {
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
 	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)
-	// Release frees the memory kept for the next call. It is called before an idle period.
+	// Release frees the memory that is kept for the next call of Content. It is called before an idle
+	// period.
 	Release()
 }

@@ -45,8 +45,9 @@ func (s *sharedWindow) hasRoom() bool {
 	return s.count.Load() < maxSharedCount && s.bytes.Load() < cmp.Or(s.maxBytes, maxSharedBytes)
 }
 
-// enlist adds a waiter to the list, or returns false if it is already listed. If it returns true,
-// the caller must check for room again, because room that was freed before the call wakes nobody.
+// enlist adds a waiter to the list, or returns false if the waiter is already listed. After a
+// result of true, the caller must check for room again: if room was freed just before the call,
+// nothing will wake the waiter.
 func (s *sharedWindow) enlist(w *waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +73,7 @@ func (s *sharedWindow) leave(w *waiter) {
 	s.wakeNext()
 }
 
-// wakeNext wakes the first waiter if there is room. Call it after every release.
+// wakeNext wakes the first waiter if there is room. Call it after every groupWindow.release.
 // REQUIRES: no outbox's mutex is held.
 func (s *sharedWindow) wakeNext() {
 	if s.waiting.Load() == 0 || !s.hasRoom() {
@@ -136,8 +137,8 @@ func (g *groupWindow) release(size int) {
 }
 
 // tryReserve reserves size bytes for a submission to a group, if they fit or if mustNotWait is
-// true. It reports whether it reserved them. In either case it adds the caller's tally to the
-// shared counters.
+// true. It reports whether it reserved the bytes. Whatever the result, it adds the caller's local
+// counts (the tally) to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -167,8 +168,8 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 }
 
 // awaitRoom blocks until a shared window has room, mustNotWait is true, or the connection is
-// ending. It then calls "take", which claims the room before the next waiter is woken. A timeout of
-// 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
+// ending. It then calls the callback, which claims the room before the next waiter is woken. A
+// timeout of 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
 func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
 	o.mu.Lock()
 	until := time.Now().Add(timeout)
@@ -215,8 +216,8 @@ func (o *outbox) mustNotWait() bool {
 }
 
 // awaitReadable waits while reading is paused. Reading pauses while an alarm blocks the client, or
-// while the client doesn't read its confirms and returned messages. The result "left" is true if
-// the client has disconnected meanwhile. The caller must then call o.released, and then call
+// while the client doesn't read its confirms and returned messages. awaitReadable returns true if
+// the client has disconnected meanwhile. The caller must then call o.released, and call
 // awaitReadable again.
 func (o *outbox) awaitReadable() (left bool) {
 	o.mu.Lock()

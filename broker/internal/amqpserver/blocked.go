@@ -2,9 +2,9 @@ package amqpserver
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// block stops reading from the client as soon as the client publishes. An empty reason unblocks
-// the client. A client that has published is sent connection.blocked if it supports that method
-// (canBlock).
+// block makes the connection stop reading as soon as the client publishes. An empty reason unblocks
+// the client. A client that has published receives connection.blocked, provided that it supports
+// that method (canBlock).
 func (o *outbox) block(reason string, canBlock bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -21,8 +21,8 @@ func (o *outbox) setPublishing() {
 	o.updateBlocked()
 }
 
-// updateBlocked stops the reader if the client is blocked. If the client has become blocked or
-// unblocked, it sends connection.blocked or connection.unblocked. REQUIRES: mu held.
+// updateBlocked stops the reader if the client is blocked. It sends connection.blocked or
+// connection.unblocked if the client has become blocked or unblocked. REQUIRES: mu held.
 func (o *outbox) updateBlocked() {
 	blocked := o.mu.blocked != "" && o.mu.publishing
 	if blocked {
@@ -39,7 +39,8 @@ func (o *outbox) updateBlocked() {
 	}
 }
 
-// blockState is "running", "blocking" (blocked as soon as it publishes) or "blocked".
+// blockState returns "running", "blocking" or "blocked". "blocking" means that the client will be
+// blocked as soon as it publishes.
 func (o *outbox) blockState() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -29,8 +29,9 @@ const (
 	modeTx
 )
 
-// channel is one AMQP channel. The connection's reader owns its fields. An AMQP method that has to
-// wait takes them over until it closes the field "busy". Meanwhile the reader serves other channels.
+// channel is one AMQP channel. The connection's reader goroutine owns the fields. If an AMQP method
+// has to wait, its handler owns the fields until it closes channel.busy. Meanwhile the reader serves
+// other channels.
 type channel struct {
 	conn   *connection
 	number uint16
@@ -48,7 +49,7 @@ type channel struct {
 
 	prefetch       atomic.Uint32 // for consumers created from now on
 	globalPrefetch atomic.Uint32 // basic.qos global=true
-	freed          int           // deliveries settled since freePrefetch
+	freed          int           // deliveries settled since the last call of freePrefetch
 
 	groups        []*groupBuffer // the groups that know the channel's id
 	channelQueues map[channelQueueKey]*channelQueue
@@ -59,8 +60,9 @@ type channel struct {
 	counts   figures.Counters
 	confirms confirms
 	tags     map[string]*consumer
-	// deleting is the queue that the client is deleting on this channel. cancelled holds the tags of
-	// the channel's consumers on that queue. They get basic.cancel after the reply to queue.delete.
+	// channel.deleting is the queue that the client is deleting on this channel. channel.cancelled
+	// holds the tags of the channel's consumers on that queue. These consumers get basic.cancel after
+	// the reply to queue.delete.
 	deleting       entry.QueueID
 	cancelled      []string
 	sharedPrefetch sharedPrefetch
@@ -84,8 +86,8 @@ func (ch *channel) isOpen() bool { return ch.state.Load() == channelOpen }
 // boundContext makes a context that ends when a method has waited for too long.
 type boundContext = func(context.Context) (context.Context, context.CancelFunc)
 
-// begin hands the channel to a method that waits. The channel's next frame is handled only after
-// the method calls the returned function. Any goroutine may make that call.
+// begin gives ownership of the channel to the handler of an AMQP method that has to wait. The
+// channel's next frame is handled only after the returned function is called, from any goroutine.
 func (ch *channel) begin() (done func()) {
 	busy := make(chan struct{})
 	ch.busy = busy
@@ -102,7 +104,7 @@ func (ch *channel) run(ctx context.Context, id amqp.MethodID, f func(context.Con
 	ch.runWithin(ctx, ch.conn.server.config.CallContext, id, f)
 }
 
-// runWithin is like run, but the argument "bound" sets the method's timeout.
+// runWithin is like run, but the given boundContext sets the method's timeout.
 func (ch *channel) runWithin(ctx context.Context, bound boundContext, id amqp.MethodID, f func(context.Context) error) {
 	ch.conn.flush()
 	done := ch.begin()
@@ -146,9 +148,9 @@ func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
 	}
 }
 
-// fail closes the channel because of an error: it sends channel.close, and the reader
-// discards what the client sends until its close-ok. Called by the goroutine that owns
-// the channel.
+// fail closes the channel because of an error, and sends channel.close. The reader then discards
+// the channel's frames until the client sends close-ok. Only the goroutine that owns the channel
+// may call fail.
 func (ch *channel) fail(e *amqp.Error) {
 	o := &ch.conn.outbox
 	o.mu.Lock()

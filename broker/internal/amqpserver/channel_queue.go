@@ -10,12 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// maxChannelQueues bounds how many queues a channel remembers. Otherwise a channel that calls
-// basic.get on a new queue each time would grow forever.
+// maxChannelQueues bounds how many queues a channel remembers. Without a bound, a channel that calls
+// basic.get on a new queue each time would use more and more memory.
 const maxChannelQueues = 1024
 
-// channelQueue is a queue that a channel consumes or gets from. It collects the messages that the
-// client settles until the next submission to the queue's group. Owned by the connection's reader.
+// channelQueue is a channel's state for a queue that it reads with basic.consume or basic.get. It
+// holds the messages that the client has settled since the last submission to the queue's group.
+// Owned by the connection's reader.
 type channelQueue struct {
 	buffer  *groupBuffer // the connection's buffer for the queue's group
 	queue   *topology.Queue
@@ -28,7 +29,7 @@ type channelQueue struct {
 	// refused holds rejected messages of a queue without a dead-letter exchange. They are deleted
 	// like acked messages, but are not counted as acks.
 	refused []entry.Range
-	listed  bool // in buffer.settled
+	listed  bool // whether this channelQueue is in buffer.settled
 }
 
 // channelQueueKey identifies a channelQueue within its channel. Each queue has one channelQueue for

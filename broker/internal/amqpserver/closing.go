@@ -143,8 +143,9 @@ func (c *connection) giveUp(err error) {
 }
 
 // leave handles a client that disconnected while reading was paused. It releases the client's
-// resources and stops counting the client toward connection limits. The client's unread publishes
-// are processed once publishers are unblocked. If there cannot be any, the connection ends now.
+// resources and stops counting the client toward connection limits. Publishes that are still in the
+// socket are processed once publishers are unblocked. If no channel can have such publishes, the
+// connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
 		c.log.Info("client has left while reading was paused", "err", c.causeOr(io.EOF))
@@ -156,12 +157,12 @@ func (c *connection) leave() {
 	c.outbox.released(len(c.latePublishes.channels) > 0)
 }
 
-// evict ends a connection whose client has left and drops its unread publishes, to make room for a
-// new client's socket. Safe from any goroutine.
+// evict makes room for a new client's socket. It ends a connection whose client has left, and drops
+// the publishes that the broker has not yet read from that connection. Safe from any goroutine.
 func (c *connection) evict() {
 	c.log.Warn("no room for more sockets: the unread publishes of a client that has left are dropped")
 	c.evicted.Store(true)
-	hangUp(c.socket) // Otherwise closing a TLS socket may wait for the client.
+	hangUp(c.socket) // Without this call, closing a TLS socket may wait for the client.
 	c.abort(errEvicted)
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 // closingSockets holds the sockets of connections after close-ok. Like RabbitMQ, the broker lets
-// the client close the socket, for two reasons. First, amqp091-go reports an error if the stream
-// ends before it has closed the socket itself. Second, closing a socket with unread input resets
+// the client close the socket, for two reasons. First, the client library amqp091-go reports an
+// error if the broker closes the socket first. Second, closing a socket with unread input resets
 // the TCP connection, and the client may lose the last frames.
 //
 // A socket stays here for at most closeTimeout, whatever the client sends. While the socket is

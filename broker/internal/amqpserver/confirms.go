@@ -29,16 +29,17 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 // bit for each publish above the lowest unconfirmed one. Guarded by the outbox's mutex.
 type confirms struct {
 	channel uint16
-	// published counts the channel's publishes, so it equals the tag of the last publish.
+	// confirms.published counts the channel's publishes, so it equals the tag of the last publish.
 	published atomic.Uint64
-	listed    bool // in outbox.mu.confirms
+	listed    bool // whether this struct is in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// total counts the tags passed to markConfirmed. confirmed counts only the tags not nacked.
+	// confirms.total counts the tags passed to markConfirmed. confirms.confirmed omits nacked tags.
 	total, confirmed uint64
 	// low is the tag up to which all confirms were sent.
 	low uint64
-	// words has a bit for each tag above low whose confirm was sent. words[0] starts at the tag
-	// base*64. The slice is empty while publishes are confirmed in order.
+	// words is a bitmap with a bit for each tag above confirms.low. A bit is set once the tag's
+	// confirm was sent. words[0] starts at the tag base*64. The slice is empty while publishes are
+	// confirmed in order.
 	words []uint64
 	base  uint64
 	// unsent holds the tags passed to markConfirmed since the last appendFrames.
@@ -195,8 +196,8 @@ func refusals(results []queue.OpResult) bool {
 	return false
 }
 
-// splitRefused splits ranges so that each refused publish is a range of its own, with
-// refused set. Both arguments are in the order of the submission's ops.
+// splitRefused splits the ranges so that each refused publish has its own range, which is marked as
+// refused. Both arguments are in the order of the submission's ops.
 func splitRefused(ranges []confirmRange, results []queue.OpResult) (split []confirmRange) {
 	for _, r := range ranges {
 		for ; len(results) > 0; results = results[1:] {

@@ -37,8 +37,8 @@ type connection struct {
 	id      string // unique in the cluster; identifies the owner of exclusive queues
 	started time.Time
 
-	// Negotiated in the handshake and constant afterwards. user, vhost and frameMax are copied from
-	// session.
+	// These fields are negotiated in the handshake and are constant afterwards. The fields user,
+	// vhost and frameMax are copied from the session.
 	session     session
 	user, vhost string
 	frameMax    uint32
@@ -68,7 +68,7 @@ type connection struct {
 	relocations   relocations // tracks queues that are relocated
 	released      time.Time   // when the closing connection released the client's resources
 	latePublishes latePublishes
-	tally         tally // the reader's counts
+	tally         tally // the reader's local counts, which it later adds to the shared counters
 
 	outbox outbox
 	// Guarded by the outbox's mutex.
@@ -79,7 +79,7 @@ type connection struct {
 
 	sent           atomic.Uint64 // bytes written to the socket
 	channelCount   atomic.Int32  // len(channels)
-	closedChannels atomic.Int32  // number of closed channels that are still in channels
+	closedChannels atomic.Int32  // number of closed channels that are still in connection.channels
 	heartbeat      heartbeat
 	holding        holding
 	dropsQueues    atomic.Bool // the connection's exclusive queues are being deleted
@@ -129,11 +129,11 @@ func (c *connection) read(ctx context.Context) error {
 		frame, err := c.reader.Next()
 		c.releaseClosing()
 		if errors.Is(err, os.ErrDeadlineExceeded) && (time.Since(c.released) < closeTimeout || c.state.Load() == connLeft) {
-			c.awaitCloseOk() // fail or followSoon woke the reader.
+			c.awaitCloseOk() // c.fail or c.followSoon set the deadline to wake the reader.
 			continue
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.state.Load() == connRunning {
-			c.socket.SetReadDeadline(time.Time{}) // followSoon woke the reader.
+			c.socket.SetReadDeadline(time.Time{}) // c.followSoon set the deadline to wake the reader.
 			c.followQueues()
 			continue
 		}
@@ -160,8 +160,8 @@ func (c *connection) read(ctx context.Context) error {
 	}
 }
 
-// wait calls f, which blocks on something inside this broker, and marks the connection as stalled
-// meanwhile. slot is the calling goroutine's slot.
+// wait calls f and marks the connection as stalled until f returns. f blocks on something inside
+// this broker. The slot is the calling goroutine's turn to use a CPU.
 func (c *connection) wait(slot *slots.Slot, f func()) {
 	c.stalls.begin(c)
 	slot.ReleaseDuring(f)
@@ -172,7 +172,8 @@ func (c *connection) wait(slot *slots.Slot, f func()) {
 // awaitReadable waits while reading is paused. If the client disconnects meanwhile, its resources
 // are released at once.
 func (c *connection) awaitReadable() {
-	// Pending output counts as held memory, because it stays in memory until the client reads it.
+	// Pending output counts toward the memory that the connection holds, because the output stays in
+	// memory until the client reads it.
 	unread := c.outbox.unread()
 	c.hold(unread)
 	defer c.hold(-unread)
@@ -208,7 +209,8 @@ func (c *connection) unreadable(err error) error {
 	return protocol
 }
 
-// connectionMethod handles a frame on channel 0. done is true after the client's close.
+// connectionMethod handles a frame on channel 0. It returns true if the frame is connection.close
+// or close-ok.
 func (c *connection) connectionMethod(f amqp.Frame) (done bool, err error) {
 	if f.Type != amqp.FrameMethod {
 		c.report(nil, 0, amqp.UnexpectedFrame("type %d, all octets = <<>>", f.Type))
@@ -249,7 +251,7 @@ func (c *connection) channelFrame(ctx context.Context, f amqp.Frame) {
 	default:
 		if id, err := ch.frame(ctx, f); err != nil {
 			// Acks that came before the error are valid. They must reach their groups before the
-			// channel's close does, or the groups would requeue the messages.
+			// channel is closed there, or the groups would requeue the acked messages.
 			c.flush()
 			c.report(ch, id, err)
 		}

@@ -17,7 +17,7 @@ type connections struct {
 	mu    struct {
 		sync.Mutex
 		open    map[string]*connection // by id
-		places  int                    // open connections whose clients have not left
+		places  int                    // number of open connections whose clients have not left
 		blocked string                 // why publishers are blocked, "" if they are not
 		closing *amqp.Error            // set when the broker stops; refuses new connections
 		ended   ended
@@ -157,10 +157,10 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	return found
 }
 
-// CloseOrphans closes the connections whose user or vhost is missing or is listed in the arguments.
-// Listed users and vhosts were deleted, but may have been created again since. CloseOrphans doesn't
-// wait for the connections to end. A connection that is still in its handshake makes its own check
-// (connectionOpen).
+// CloseOrphans closes each connection whose user or vhost no longer exists or is listed in the
+// arguments. The listed users and vhosts were deleted, but may have been created again since.
+// CloseOrphans doesn't wait for the connections to end. A connection that is still in its handshake
+// checks its user and vhost itself, in connectionOpen.
 func (s *Server) CloseOrphans(users, vhosts []string) {
 	for _, c := range s.connections.list() {
 		deleted := ""

@@ -23,8 +23,8 @@ const (
 	// maxConsumers bounds the consumers of one connection. Each consumer costs a few KiB on this
 	// broker and at its queue's leader.
 	maxConsumers = 1 << 16
-	// maxShownArguments is the size limit for keeping the arguments of basic.consume. They are kept
-	// for display: the broker itself uses only x-priority.
+	// maxShownArguments is the largest encoded size at which all arguments of basic.consume are
+	// kept. They are kept only for display: the broker itself uses only x-priority.
 	maxShownArguments = 1 << 10
 )
 
@@ -40,7 +40,8 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// The field "get" marks a basic.get. The optional callback "written" runs after get-ok is written.
+	// consumer.get marks a basic.get. consumer.written is an optional callback that runs after get-ok
+	// is written to the socket.
 	get     bool
 	written func()
 
@@ -50,7 +51,7 @@ type consumer struct {
 	uncredited int           // deliveries written since the writer last gave credit to the group
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
 	stale      int           // deliveries that the writer holds back (see stale.go)
-	listed     bool          // in writer.credited
+	listed     bool          // whether this consumer is in writer.credited
 }
 
 func (ch *channel) basicConsume(ctx context.Context, m *amqp.BasicConsume) error {
@@ -81,8 +82,8 @@ func (ch *channel) basicConsume(ctx context.Context, m *amqp.BasicConsume) error
 	return nil
 }
 
-// nameConsumer generates a tag for a consumer without one. It fails if the tag is in use on the
-// channel, or if the connection already has maxConsumers.
+// nameConsumer generates a tag if the client sent none. It fails if the client's tag is in use on
+// the channel, or if the connection already has maxConsumers consumers.
 func (ch *channel) nameConsumer(m *amqp.BasicConsume) error {
 	o := &ch.conn.outbox
 	o.mu.Lock()
@@ -222,8 +223,8 @@ func (ch *channel) tellCancelled(tag string) {
 	}
 }
 
-// holdCancels delays basic.cancel for the channel's consumers of q, which is being deleted, until
-// release is called.
+// holdCancels delays basic.cancel for the channel's consumers of q, which is being deleted. The
+// delay lasts until the returned function is called.
 func (ch *channel) holdCancels(q entry.QueueID) (release func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()

@@ -5,8 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// delivery is a message on its way to a client. It holds a reference to the body, which the writer
-// reads when it encodes the delivery.
+// delivery is a message on its way to a client. It holds only a reference to the body. The writer
+// reads the body when it encodes the delivery.
 type delivery struct {
 	to          *consumer
 	message     entry.MessageID

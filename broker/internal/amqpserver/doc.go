@@ -4,8 +4,8 @@
 // leads a queue's group.
 //
 // Package broker creates a Server and supplies its dependencies: a Metadata (the topology and the
-// queues), a Group for each queue group (package gateway), and Bodies, which read message bodies
-// (package bodies).
+// queues), a Group for each queue group (package gateway), and Bodies values, which read message
+// bodies (package bodies).
 //
 // # Method handlers
 //
@@ -35,15 +35,15 @@
 //	a method    channel.run starts a goroutine for a method that waits for the topology or a
 //	            group. That goroutine owns the channel until the method is done. Meanwhile
 //	            the reader serves other channels.
-//	groups      call groupBuffer.deliver, submission.complete and other callbacks. These
-//	            change only state that a mutex guards, and never block.
-//	a timer     heartbeat.beat.
+//	groups      Each group's goroutine calls groupBuffer.deliver, submission.complete and other
+//	            callbacks. The callbacks change only state that a mutex guards, and never block.
+//	a timer     It runs heartbeat.beat.
 //
 // Mutexes guard the state that these goroutines share:
 //
 //	outbox.mu         the pending output, the conditions that block the reader, and the
 //	                  connection's consumers and open channels
-//	unacked.mu        a channel's unacked deliveries: the writer adds, the reader takes
+//	unacked.mu        a channel's unacked deliveries: the writer adds and the reader removes them
 //	sharedWindow.mu   the connections that wait for room in one group's window
 //	connections.mu    the broker's open connections
 //
@@ -74,12 +74,12 @@
 //     channel's unacked deliveries and appends its frames to the buffer. After a pause of
 //     the process it first checks that the channel still owns the message (stale.go).
 //  3. writer.flush writes the buffer to the socket.
-//  4. writer.credit returns credit to the group, which then delivers more. For a consumer without acks
-//     this settles the messages.
+//  4. writer.credit returns credit to the group, which then delivers more. For a no-ack consumer,
+//     returning the credit also settles the messages.
 //
 // # An ack, nack or reject
 //
-//  1. basicAck, basicNack and basicReject (ack.go) take the deliveries out of unacked.
+//  1. basicAck, basicNack and basicReject (ack.go) remove the deliveries from channel.unacked.
 //  2. channelQueue.settle (channel_queue.go) collects them by queue and disposition: acked,
 //     requeued or rejected.
 //  3. The next connection.flush submits them: channelQueue.appendOps makes one op for the acked
@@ -93,13 +93,13 @@
 // If a client sends more than the broker can handle, the broker stops reading its socket, and TCP
 // flow control stops the client. The reader waits in these places:
 //
-//	groupBuffer.submit       while the connection has too many submissions in flight (8 MiB or
-//	                         256), or all connections together have too many to one group
-//	                         (16 MiB or 1024; each connection may always have one)
-//	groupBuffer.deadLetter   for its rejected messages that are not dead-lettered yet
-//	outbox.awaitReadable     while more than 4 MiB of confirms, returns and answers are not
-//	                         read by the client, or while an alarm blocks publishers
-//	connection.awaitContents until there is room for a large message that begins to arrive
+//	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
+//	                         connections together have 16 MiB or 1024 submissions in flight to one
+//	                         group (each connection may always have one submission in flight)
+//	groupBuffer.deadLetter   for the connection's rejected messages to be dead-lettered
+//	outbox.awaitReadable     while the client has more than 4 MiB of unread confirms, returns and
+//	                         replies, or while an alarm blocks publishers
+//	connection.awaitContents until there is room for a large message that has begun to arrive
 //	                         (held.go)
 //
 // At most consumer.maxUnwritten deliveries wait for the socket; then the group stops delivering.

@@ -16,7 +16,7 @@ type exchangeCounts struct{ in, out atomic.Uint64 }
 
 type exchangeKey struct{ vhost, name string }
 
-// fewExchanges is how many deleted exchanges may keep their counts without causing a cleanup.
+// fewExchanges is the number of deleted exchanges whose counts may remain without causing a cleanup.
 const fewExchanges = 1000
 
 // countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
@@ -25,11 +25,11 @@ const fewExchanges = 1000
 type countedExchanges struct {
 	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
 	size   atomic.Int64 // number of entries in counts
-	room   atomic.Int64 // size above which deleted exchanges are cleaned up
+	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 
-// of returns an exchange's counts. Deleting the exchange drops both the counts and the routes that
-// point to them.
+// The method "of" returns an exchange's counts. When the exchange is deleted, both the counts and
+// the routes that point to them are dropped.
 func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})
 	counts, known := x.counts.Load(key)
@@ -42,7 +42,7 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 }
 
 // bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
-// If nobody monitors the broker, CountExchanges is never called, so nothing else drops them.
+// CountExchanges drops such counts too, but it is never called if nobody monitors the broker.
 func (x *countedExchanges) bound(m Metadata, size int64) {
 	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
 		x.forgetDeleted(m)
@@ -50,8 +50,9 @@ func (x *countedExchanges) bound(m Metadata, size int64) {
 	}
 }
 
-// forgetDeleted drops the counts of deleted exchanges. It locks the topology once per exchange, so
-// that topology changes and the publishers behind them don't wait for the whole scan.
+// forgetDeleted drops the counts of deleted exchanges. It takes the topology's lock separately for
+// each exchange. A topology change, and the publishers that wait for that change, therefore need
+// not wait for the whole scan.
 func (x *countedExchanges) forgetDeleted(m Metadata) {
 	x.counts.Range(func(key, _ any) bool {
 		exchange := key.(unique.Handle[exchangeKey]).Value()

@@ -34,7 +34,7 @@ func (ch *channel) exchangeDeclare(ctx context.Context, m *amqp.ExchangeDeclare)
 	}
 	malformed := topology.CheckNewExchange(wanted)
 	if malformed != nil && malformed.Connection {
-		return malformed // An unknown type, which RabbitMQ checks first.
+		return malformed // The exchange type is unknown. RabbitMQ checks the type first.
 	}
 	err := c.firstRefusal(always(topology.CheckNotDefaultExchange(m.Exchange)),
 		c.may(topology.Configure, topology.ExchangeKind, m.Exchange), find)
@@ -108,8 +108,8 @@ func (ch *channel) exchangeUnbind(ctx context.Context, m *amqp.ExchangeUnbind) e
 	})
 }
 
-// bind adds or removes a binding and answers with the method "ok", unless noWait is set. The checks
-// and their order are RabbitMQ's (rabbit_channel, binding_action).
+// bind adds or removes a binding and sends the given bind-ok or unbind-ok, unless noWait is set. It
+// makes the same checks in the same order as RabbitMQ (rabbit_channel, binding_action).
 func (ch *channel) bind(ctx context.Context, id amqp.MethodID, noWait bool, ok amqp.Method, b topology.Binding) error {
 	c, add := ch.conn, id == amqp.IDQueueBind || id == amqp.IDExchangeBind
 	kind, destination := topology.QueueKind, (*amqp.Error)(nil)

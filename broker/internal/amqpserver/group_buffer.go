@@ -15,7 +15,7 @@ import (
 const flushBytes = 256 << 10
 
 // groupBuffer collects the ops of one connection for one queue group until they are
-// submitted. The connection's reader owns all fields except "receiver" and "window".
+// submitted. The connection's reader owns the fields unless their comments say otherwise.
 type groupBuffer struct {
 	conn     *connection
 	id       entry.GroupID
@@ -28,11 +28,11 @@ type groupBuffer struct {
 	confirms  []confirmRange   // confirm tags of the publishes in ops
 	quorum    replicate.Quorum // the ack quorum of those publishes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
-	dirty     bool             // in conn.dirty
+	dirty     bool             // whether this buffer is in conn.dirty
 }
 
-// groupBuffers holds a connection's buffers. It has a lock because not only the reader uses it, but
-// also the goroutines of methods that wait.
+// groupBuffers holds a connection's buffers. It has a lock because several goroutines use it: the
+// reader, and the goroutines that handle waiting AMQP methods.
 type groupBuffers struct {
 	sync.Mutex
 	byID map[entry.GroupID]*groupBuffer
@@ -90,8 +90,8 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueI
 	b.markDirty()
 }
 
-// confirmTo records the channel and tag for confirming the last publish in ops. shared is set if
-// other groups must confirm the publish too.
+// confirmTo records the channel and tag for confirming the last publish in b.ops. The sharedConfirm
+// is non-nil if other groups must confirm the publish too.
 //
 // REQUIRES: requireQuorum was called before the publish was appended.
 func (b *groupBuffer) confirmTo(to *confirms, tag uint64, shared *sharedConfirm) {
@@ -115,11 +115,11 @@ func (c *connection) flush() {
 	c.dirty = c.dirty[:0]
 }
 
-// flush submits the buffer's ops. It waits while too much is in flight.
+// flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
 func (b *groupBuffer) flush() {
 	var settlements []gateway.Settlement
-	// Acks may be delayed, because no client waits for them. Requeues may not: a requeued message must
-	// be redelivered promptly.
+	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
+	// requeued message must be redelivered promptly.
 	mayLinger := b.published == 0
 	for _, s := range b.settled {
 		s.listed = false

@@ -114,9 +114,9 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	return properties
 }
 
-// handshake takes the connection from the protocol header to connection.open-ok. Until it returns,
-// only the calling goroutine uses the socket. On an error it sends the client the same reply as
-// RabbitMQ.
+// handshake runs the connection from the protocol header until connection.open-ok. During the
+// handshake only the calling goroutine uses the socket. On an error, handshake sends the client the
+// same reply as RabbitMQ would.
 func (c *connection) handshake(ctx context.Context) error {
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
 	if secure, ok := c.socket.(*tls.Conn); ok {
@@ -187,8 +187,9 @@ func (c *connection) refuse(e *amqp.Error) error {
 	return e
 }
 
-// awaitClose waits until the client closes the socket, for closeTimeout at most. Closing a socket
-// with unread input resets the TCP connection, and the client may lose the broker's last frames.
+// awaitClose waits at most closeTimeout for the client to close the socket. If the broker closed a
+// socket with unread input, TCP would reset the connection, and the client might lose the broker's
+// last frames.
 func (c *connection) awaitClose() {
 	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
 	if tcp, ok := c.socket.(*net.TCPConn); ok {
@@ -288,7 +289,7 @@ func negotiate(offer *amqp.ConnectionTune, ok *amqp.ConnectionTuneOk) (channelMa
 	return channelMax, frameMax, refusal
 }
 
-// connectionOpen checks the vhost and lists the connection as open.
+// connectionOpen checks the vhost and adds the connection to the server's open connections.
 func (c *connection) connectionOpen() error {
 	var open amqp.ConnectionOpen
 	if err := c.readMethod(&open); err != nil {
@@ -310,8 +311,8 @@ func (c *connection) connectionOpen() error {
 		c.uncountConnection()
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
-	// The user or the vhost may have been deleted after the first check. From now on
-	// CloseOrphans finds the connection.
+	// The user or the vhost may have been deleted since the first check, so check again. Any later
+	// deletion is handled by CloseOrphans, which can now find the connection.
 	c.server.metadata.View(func(state *topology.State) { refusal = state.CheckVhost(s.user, s.vhost) })
 	if refusal != nil {
 		c.unlist()

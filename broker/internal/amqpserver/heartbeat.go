@@ -11,10 +11,10 @@ import (
 // errHeartbeat ends a connection whose client sends nothing any more.
 var errHeartbeat = errors.New("missed heartbeats from client")
 
-// heartbeat sends a heartbeat when nothing else was sent for half an interval, and ends the
+// heartbeat sends a heartbeat frame when nothing else was sent for half an interval, and ends the
 // connection when nothing was received for two intervals. It counts bytes, not frames, because a
-// large frame may take more than two intervals to arrive. It has no goroutine: 10,000 idle
-// connections cost only timers.
+// large frame may take more than two intervals to arrive. It has no goroutine, so an idle
+// connection costs it only a timer. A "beat" is one firing of that timer.
 type heartbeat struct {
 	mu struct {
 		sync.Mutex
@@ -46,8 +46,8 @@ func (h *heartbeat) beat(c *connection) {
 	if h.quiet++; h.isAlive(c, stalled) {
 		h.quiet = 0
 	}
-	// Four beats are two intervals. One more allows for a heartbeat that arrives just as the timer
-	// fires.
+	// Four beats take two heartbeat intervals. Wait for a fifth beat, in case a heartbeat arrives just
+	// as the timer fires.
 	if h.quiet > 4 {
 		if stalled {
 			c.giveUp(errHeartbeat)
@@ -75,8 +75,8 @@ type socketState struct {
 	unanswered bool   // the client's host doesn't acknowledge what the broker sends
 }
 
-// mayBeFull is the number of unread bytes at which a socket's receive buffer may be full. It is far
-// below Linux's default of 128 KiB, because small packets waste much of the buffer.
+// mayBeFull is the number of unread bytes at which a socket's receive buffer may be full. The number
+// is far below Linux's default buffer size of 128 KiB, because small packets waste much of the buffer.
 const mayBeFull = 8 << 10
 
 // isAlive reports whether the client gave a sign of life since the last beat.

@@ -14,11 +14,12 @@ import (
 const (
 	// defaultMaxHeld is the default for Config.MaxHeld.
 	defaultMaxHeld = 256 << 20
-	// Contents of at least largeContent bytes must reserve memory before they are read.
+	// A content is a message's header and body. Memory must be reserved before a content of at least
+	// largeContent bytes is read.
 	largeContent = 64 << 10
 	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
 	// reason is that each connection may have one submission in flight even if the group's window is
-	// full. Many huge submissions would thus fill the memory before an alarm fires.
+	// full. Without the reservation, many huge submissions could fill the memory before an alarm fires.
 	hugeContent = 4 << 20
 	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
 	// that size anyway.
@@ -26,14 +27,15 @@ const (
 	// quietTime is how long a client may send nothing in the middle of a large message while other
 	// clients wait for the memory that the message holds.
 	quietTime = 10 * time.Second
-	// To count as sending, a client must send at least leastProgress bytes and at least
-	// 1/progressParts of the announced size of its large messages. Heartbeats or a trickle of bytes
-	// are not enough to keep a reservation.
+	// A client counts as sending only if it sends at least leastProgress bytes within quietTime, and
+	// at least 1/progressParts of the announced size of its large messages. Heartbeats or a trickle of
+	// bytes are not enough to keep a reservation.
 	leastProgress = 4 << 10
 	progressParts = 128
 )
 
-// errUnread ends a connection whose client doesn't read, if the memory of its output is needed.
+// errUnread ends a connection whose client doesn't read, when the broker needs the memory that the
+// unread output occupies.
 var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 
 // heldMemory counts client data that can't be submitted until the client sends more: partly
@@ -41,7 +43,7 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // free the memory, because an alarm stops the clients from sending the rest.
 //
 // A large content is read only after its announced size is reserved. Reservations may use half of
-// the memory, and are guaranteed: if memory still runs out, closeHolders closes connections that
+// Config.MaxHeld, and are guaranteed: if the limit is exceeded, closeHolders closes connections that
 // hold unreserved memory. Safe from any goroutine.
 type heldMemory struct {
 	limit    int64 // Config.MaxHeld
@@ -72,20 +74,20 @@ func (h *heldMemory) removeHuge(size int) {
 // holding is a connection's part of heldMemory.
 type holding struct {
 	bytes        atomic.Int64
-	partial      atomic.Int64  // the part of "bytes" that is in partly received contents
+	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
 	lastProgress atomic.Int64  // the time from processStart to the last call of touch
 	contents     atomic.Int64  // announced sizes of the large contents being received
-	reserved     atomic.Int64  // the part of "contents" that has a reservation
+	reserved     atomic.Int64  // the part of holding.contents that has a reservation
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
-	receives progress // records when "arrived" last grew; guarded by heldMemory.closing
+	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
 }
 
 // processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
 var processStart = time.Now()
 
-// touch restarts the period that is compared with quietTime. It is called when part of a content
-// arrives, and after a stall.
+// touch restarts the measurement of how long the client has been quiet (see quietTime). It is called
+// when part of a content arrives, and after the reader has waited for something inside this broker.
 func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
 
 // progress records when a counter last grew significantly.
@@ -94,8 +96,8 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since count last grew by the amount "least" or more. If the argument
-// "counts" is false, the measurement restarts.
+// stalledFor returns the time since count last grew by at least the given minimum. If the last
+// argument is false, the measurement restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
@@ -119,9 +121,9 @@ type holder struct {
 }
 
 // closeHolders closes connections until held memory is within its limit. It first closes the
-// connections that stopped in the middle of a message, then those that hold the most. Reserved
-// bytes don't count. If they did, an honest publisher of one large message would be closed before
-// many connections that hold a little each.
+// connections that stopped in the middle of a message, then those that hold the most memory. Reserved
+// bytes don't count in this ranking. If they did, a well-behaved publisher of one large message
+// would be closed before many connections that each hold a little memory.
 func (s *Server) closeHolders() {
 	s.held.closing.Lock()
 	defer s.held.closing.Unlock()
@@ -185,8 +187,8 @@ func (c *connection) awaitContents(size int) (reserved bool) {
 	return reserved
 }
 
-// freeContents undoes awaitContents when a large content is complete or dropped. reserved is the
-// result of awaitContents.
+// freeContents undoes awaitContents when a large content is complete or dropped. The last argument
+// must be the result of awaitContents.
 func (c *connection) freeContents(size int, reserved bool) {
 	contents := &c.server.held.contents
 	if reserved {

@@ -17,7 +17,7 @@ func (s *Server) Connect(client net.Addr, user string) net.Conn {
 type inProcessConn struct {
 	net.Conn
 	client net.Addr
-	user   string // "" if the caller is not a user; such a caller has no access
+	user   string // "" if the caller is not logged in as a user; such a caller has no access
 }
 
 // RemoteAddr implements net.Conn.

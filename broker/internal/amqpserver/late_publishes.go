@@ -9,9 +9,10 @@ import (
 
 const (
 	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
-	// the socket, so that even a client that never reads notices.
+	// the socket, so that a client notices the close even if it never reads.
 	noticeTime = time.Second
-	// maxLateBytes bounds the bytes accepted during noticeTime. Groups apply no back-pressure then.
+	// maxLateBytes bounds the bytes accepted during noticeTime, because groups apply no back-pressure
+	// to a closing connection.
 	maxLateBytes = 256 << 10
 )
 
@@ -21,11 +22,11 @@ var errUnanswered = errors.New("client keeps sending after connection.close")
 // errEvicted ends a connection whose late publishes are dropped.
 var errEvicted = errors.New("client has left, and a new one needs its place")
 
-// latePublishes accepts publishes without confirms after a connection's channels are closed. If
-// they were dropped, the client would have no way to find out. There are two cases: the broker
-// closes a connection whose client is not at fault, or the client closed its socket while reading
-// was paused. In both cases, the client published while it saw an open connection. Owned by the
-// reader.
+// latePublishes accepts publishes that arrive after a connection's channels are closed, on channels
+// that use neither confirms nor transactions. If such publishes were dropped, the client could not
+// find out. There are two cases: the broker closes a connection whose client is not at fault, or the
+// client closed its socket while reading was paused. In both cases, the client published while it
+// saw an open connection. Owned by the reader.
 type latePublishes struct {
 	channels map[uint16]*channel
 	bytes    int

@@ -42,8 +42,8 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	return id, ch.method(ctx, m)
 }
 
-// method handles the methods that channel.frame does not handle itself. It passes the classes
-// basic, confirm and tx to basicMethod.
+// The function "method" handles the AMQP methods that channel.frame does not handle itself. It passes
+// the methods of the AMQP classes basic, confirm and tx to basicMethod.
 func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelOpen:

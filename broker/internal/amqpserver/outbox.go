@@ -14,8 +14,8 @@ const (
 	// maxControlBytes bounds the pending output for a client that publishes without reading its
 	// confirms and returns. Beyond this limit the broker stops reading from the client.
 	maxControlBytes = 4 << 20
-	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. It has to count because it
-	// is queued among the deliveries, but is not bounded by a consumer's credit as they are.
+	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. A cancel-ok is queued among
+	// the deliveries, but a consumer's credit does not bound it, so this limit has to.
 	cancelOkBytes = 256
 	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
 	idleControl    = 512
@@ -40,8 +40,8 @@ type outgoing struct {
 // Invariant: one of the two fields is 0.
 type segment struct{ control, deliveries int }
 
-// Len and At implement gateway.UpcomingBodies. The writer passes a pointer as that interface, so
-// the conversion allocates nothing.
+// Len and At implement gateway.UpcomingBodies. They have pointer receivers, so the conversion to
+// that interface allocates nothing.
 func (out *outgoing) Len() int { return len(out.deliveries) }
 
 // At returns the location of the i-th delivery's body, or false for a cancel-ok.
@@ -57,7 +57,7 @@ func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
 // they are not bounded by a consumer's credit.
 func (out *outgoing) uncredited() int { return len(out.control) + out.cancelOks*cancelOkBytes }
 
-// reset empties out and keeps its memory.
+// reset empties the batch and keeps its memory.
 func (out *outgoing) reset() {
 	clear(out.deliveries)
 	out.control, out.deliveries, out.segments = out.control[:0], out.deliveries[:0], out.segments[:0]
@@ -81,8 +81,8 @@ func (out *outgoing) trim() {
 }
 
 // outbox is the ordered queue of a connection's output, which the writer drains. Its mutex also
-// guards the conditions that block the reader (backpressure.go), because the same events wake
-// reader and writer: groups confirm, and the writer writes.
+// guards the conditions that block the reader (backpressure.go), because the same events wake both
+// goroutines: a group confirms a submission, or the writer finishes a write.
 //
 // Control frames and cancel-oks are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
@@ -91,7 +91,7 @@ type outbox struct {
 		sync.Mutex
 		next      outgoing
 		unwritten int    // bytes that the writer has taken and not written; see outgoing.uncredited
-		takes     uint64 // batches returned by take; "writing" is set while the last one is in progress
+		takes     uint64 // number of batches that outbox.take has returned; mu.writing is set while the last one is being written
 		writing   bool
 		confirms  []*confirms // one for each channel that has confirms to send
 
@@ -157,8 +157,8 @@ func (o *outbox) sendHeartbeat() {
 	o.mu.Unlock()
 }
 
-// appended records the control frames that were appended at the offset "before". It drops them if
-// the outbox is dead or ending. REQUIRES: mu held.
+// appended records the control frames that the caller has just appended, starting at the given
+// offset. It drops them if the outbox is dead or ending. REQUIRES: mu held.
 func (o *outbox) appended(before int) {
 	if o.mu.dead || o.mu.ending {
 		o.mu.next.control = o.mu.next.control[:before]
@@ -211,8 +211,8 @@ func (o *outbox) putConfirms(c *confirms) {
 	o.ready.Signal()
 }
 
-// take waits for something to write and returns it, or false when the writer must end.
-// The argument "last" is the previous batch: it has been written, and its memory is reused.
+// take waits for something to write and returns it. It returns false when the writer must end.
+// The argument is the previous batch: it has been written, and its memory is reused.
 //
 // Confirms are put behind everything that was queued before, so that a basic.return
 // precedes the confirm of its publish.
@@ -259,7 +259,8 @@ func (o *outbox) wake() {
 	o.room.Broadcast()
 }
 
-// writtenTime bounds awaitWritten: a client may send a close and then stop reading.
+// writtenTime is the timeout of awaitWritten. It is needed because a client may send a close and
+// then stop reading.
 const writtenTime = time.Second
 
 // awaitWritten waits until the writer has written its current batch and reported it to the groups.
@@ -290,7 +291,7 @@ func (o *outbox) end() {
 	o.mu.Unlock()
 }
 
-// kill ends the writer and the reader's waits at once.
+// kill makes the writer exit at once, and makes the reader stop waiting.
 func (o *outbox) kill() {
 	o.mu.Lock()
 	o.mu.dead = true

@@ -8,7 +8,7 @@ import (
 // maxPermits bounds a connection's permission cache.
 const maxPermits = 1024
 
-// permit is an access that was granted.
+// permit is a permission that the user was found to have for one resource.
 type permit struct {
 	action topology.Action
 	kind   topology.ResourceKind

@@ -37,14 +37,14 @@ type incoming struct {
 	properties []byte
 	size, got  uint64 // announced and received size of the body, in bytes
 
-	// The field "assembled" is the part of a multi-frame body received so far. If target is set, the
-	// field holds the ops for that target, with the body at their end.
+	// incoming.assembled is the part of a multi-frame body that has been received so far. If
+	// incoming.target is set, the slice holds the ops for that target, with the body at their end.
 	assembled []byte
 	target    *target
 
 	routed int // size of the route in bytes, if it was built for this message only
 	held   int // bytes counted in heldMemory
-	large  int // for a large content, the same as the field "size"; otherwise 0
+	large  int // equals incoming.size if the size is at least largeContent; otherwise 0
 	// reserved is set if the large content has a reservation: see awaitContents.
 	reserved bool
 }
@@ -222,7 +222,7 @@ func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions) []b
 	}
 	user := c.user
 	if c.server.metadata.FormatLevel() < 1 {
-		user = "" // Format level 0 has no producers with a user.
+		user = "" // At format level 0, a producer's identity does not include the user.
 	}
 	return o.AppendProducerSequence(ops, c.vhost, user)
 }
@@ -294,8 +294,8 @@ func (ch *channel) enqueue(properties, body []byte) error {
 	return nil
 }
 
-// enqueueAssembled submits a message that was assembled as ops. A small message is appended to the
-// group's other ops instead.
+// enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
+// submitted at once, but is appended to the group's other ops.
 func (ch *channel) enqueueAssembled() {
 	in, c := &ch.incoming, ch.conn
 	if r := c.followRoute(in.route); r != in.route {
@@ -357,8 +357,8 @@ func (ch *channel) endContent() {
 	*in = incoming{properties: properties, options: queueargs.PublishOptions{Producer: in.options.Producer[:0]}}
 }
 
-// unroutable handles a message that is routed to no queue. The message is returned if it is
-// mandatory, and is confirmed in either case.
+// unroutable handles a message that is routed to no queue. A mandatory message is returned to the
+// client. In confirm mode the message is confirmed, whether or not it is mandatory.
 func (ch *channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
 	c := ch.conn
 	if mandatory {

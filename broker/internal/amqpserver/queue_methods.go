@@ -42,10 +42,10 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 		wanted.Owner = c.id
 	}
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
-		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid one.
+		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
 	}
-	// A conflicting queue may belong to a broker that is gone ("remote") or to a connection that is
-	// gone ("orphan").
+	// A conflicting queue may be a leftover. The variable remote holds a queue of another broker, and
+	// orphan holds an exclusive queue of another connection. That broker or connection may be gone.
 	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {
@@ -76,7 +76,7 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	}
 	c.exclusive = c.exclusive || m.Exclusive
 	ch.run(ctx, m.ID(), func(ctx context.Context) error {
-		if orphan != nil { // The orphan is being deleted, but that may be waiting for a majority.
+		if orphan != nil { // Its deletion has begun, but may still be waiting for a majority.
 			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
 			if _, err := c.server.metadata.Change(ctx, ops); err != nil {
 				return err
@@ -163,8 +163,8 @@ func (ch *channel) queueDeclarePassive(ctx context.Context, m *amqp.QueueDeclare
 	return nil
 }
 
-// queueDeclared answers a declare. For an existing queue with x-expires it requests the counts even
-// with no-wait, because the request restarts the expiry timer.
+// queueDeclared answers queue.declare. For an existing queue with x-expires it requests the queue's
+// counts even if the client set no-wait, because that request restarts the expiry timer.
 func (ch *channel) queueDeclared(ctx context.Context, q *topology.Queue, created, noWait bool) error {
 	ch.lastQueue = q.Name
 	if noWait && (created || q.Argument("x-expires") == nil) {
@@ -238,7 +238,7 @@ func (ch *channel) queueBind(ctx context.Context, m *amqp.QueueBind) error {
 		return err
 	}
 	if m.Queue == "" && m.RoutingKey == "" {
-		m.RoutingKey = name // As in RabbitMQ, the queue's name is then the routing key.
+		m.RoutingKey = name // If both are empty, the routing key is the queue's name, as in RabbitMQ.
 	}
 	return ch.bind(ctx, m.ID(), m.NoWait, &amqp.QueueBindOk{}, topology.Binding{
 		Vhost: ch.conn.vhost, Source: topology.StripName(m.Exchange), Destination: name,

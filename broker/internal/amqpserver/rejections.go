@@ -3,8 +3,9 @@ package amqpserver
 import "github.com/mirrormq/mirrormq/internal/entry"
 
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
-// order per queue. A single group preserves the order itself, but after a relocation a channel
-// can hold one queue's messages from two groups. Owned by the connection's reader.
+// order per queue. Each group keeps its own messages in order. That is not enough after a queue is
+// relocated, because a channel can then hold the queue's messages from two groups. Owned by the
+// connection's reader.
 type rejections struct {
 	pending []*rejection                 // rejections not yet sent to their groups, in order
 	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
