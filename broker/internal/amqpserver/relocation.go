@@ -27,8 +27,8 @@ import (
 // are rare and take milliseconds, so a list of waiters isn't worth keeping.
 const relocationPoll = time.Millisecond
 
-// relocationRecheck is how long a connection waits before it looks the queue up again: the queue may have
-// been deleted.
+// relocationRecheck is how long a connection waits for a relocation before it looks the queue up
+// again, in case the queue was deleted meanwhile.
 const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
@@ -134,7 +134,7 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			// The consumer was about to follow its queue, so no group tells it of the deletion.
+			// The queue was deleted while the consumer was between groups, so no group reports the deletion.
 			c.consumerCancelled(s.id)
 		}
 	}
@@ -267,9 +267,9 @@ func (c *connection) adoptRelocations() {
 	}
 }
 
-// awaitRelocation holds back a publish to a relocating queue. It waits until Metadata.Relocations
-// differs from the given value, for at most relocationRecheck. It returns false if the connection
-// must not wait.
+// awaitRelocation holds back a publish to a queue that is being relocated. It waits until
+// Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
+// false if the connection is closing, so that the caller stops waiting.
 func (c *connection) awaitRelocation(since uint64) bool {
 	c.flush()
 	waits := true
@@ -291,8 +291,8 @@ func (o *outbox) isClosing() bool {
 	return o.mustNotWait()
 }
 
-// followRoute returns the current route of a fully received message. Its queues may have changed group
-// while it was arriving.
+// followRoute returns the current route of a fully received message. The destination queues may
+// have changed group while the message was arriving.
 func (c *connection) followRoute(r *route) *route {
 	for r.relocations != c.server.metadata.Relocations() {
 		next := *r

@@ -12,8 +12,8 @@ import (
 // Direct reply-to (docs/compatibility.md, behaviour 22) works as follows:
 //
 //  1. A requester consumes from the pseudo-queue replyTo.
-//  2. It publishes requests with replyTo as their reply_to. The broker replaces that by a
-//     name that is unique to the consumer.
+//  2. It publishes requests whose reply_to property names the pseudo-queue. The broker replaces
+//     that name by one that is unique to the consumer.
 //  3. The responder publishes to that name through the default exchange.
 //
 // The unique name belongs to the reply queue: an exclusive, auto-delete queue that the broker
@@ -87,8 +87,8 @@ func (ch *channel) replyQueue() string {
 	return s.queue.Name
 }
 
-// declareReplyTo handles queue.declare of replyTo and of a reply queue, passive or not: the
-// client asks whether the requester still waits for its answer.
+// declareReplyTo handles a queue.declare, passive or not, of replyTo or of a reply queue. A
+// responder uses such a declare to ask whether the requester still waits for its answer.
 func (ch *channel) declareReplyTo(m *amqp.QueueDeclare) error {
 	exists := m.Queue == replyTo
 	if isReplyQueue(m.Queue) {

@@ -20,7 +20,7 @@ const fewRoutes, routeBytes = 64, 400
 // version of the topology. Owned by the reader.
 type route struct {
 	exchange, key []byte
-	relocations   uint64 // Metadata.Relocations before the route was computed or last checked
+	relocations   uint64 // value of Metadata.Relocations before the route was computed or last checked
 	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
 	// byHeaders says that the route depends on each message's headers. If it is set, the field
@@ -45,7 +45,7 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required returns the ack quorum for a publish to t. The argument "least" is the minimum that the
+// required returns the ack quorum for a publish to t. The argument is the minimum quorum that the
 // publish's headers ask for.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {

@@ -22,8 +22,8 @@ func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties
 }
 
 // withBCC returns the properties as the log stores them: with the BCC keys, which are used for
-// routing if the message is dead-lettered. It omits the keys while the cluster has a broker of
-// release 0.2.0, because such a broker would send them to consumers.
+// routing if the message is dead-lettered. It omits the keys while any broker of the cluster runs
+// version 0.2.0, because such a broker would send the keys to consumers.
 func (c *connection) withBCC(properties []byte, bcc []string) []byte {
 	if len(bcc) == 0 || c.server.metadata.FormatLevel() < 2 {
 		return properties

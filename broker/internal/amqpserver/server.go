@@ -25,7 +25,7 @@ import (
 type Config struct {
 	Name, Version    string          // the broker's name and version
 	Copies           int             // copies per queue, including this broker's; see SetCopies
-	AckQuorum        string          // default for queues; "" for the majority
+	AckQuorum        string          // default ack quorum of queues; "" for the majority
 	MaxMessageSize   int64           // maximum size of a body, in bytes
 	ChannelMax       uint16          // maximum number of channels per connection
 	FrameMax         uint32          // maximum size of a frame, in bytes
@@ -33,7 +33,7 @@ type Config struct {
 	HandshakeTimeout time.Duration   // default 10 s
 	MaxConnections   int             // 0 for no limit
 	Sockets          *sockets.Limit  // limits all sockets, even before login; nil for no limit
-	MaxHeld          int64           // bytes of unfinished messages and open transactions; default 256 MiB
+	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may run at a time; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	Logger           *slog.Logger
@@ -52,7 +52,7 @@ type Config struct {
 
 // Cluster is the server's view of the other brokers. Its methods must not block.
 type Cluster interface {
-	// ClientAddresses returns the URLs of the cluster's brokers for a client at an address. It
+	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker.
 	ClientAddresses(client net.Addr) []any
 	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
@@ -118,7 +118,8 @@ func New(metadata Metadata, config Config) *Server {
 	return s
 }
 
-// SetCopies sets the number of copies of each queue. Call it before the topology's version changes.
+// SetCopies sets the number of copies of each queue. When that number changes, call SetCopies
+// before the topology's version changes, because routes are cached until the next version.
 func (s *Server) SetCopies(n int) {
 	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)
 	s.quorums.Store(&quorums)
@@ -165,7 +166,7 @@ func (s *Server) Serve(l net.Listener) error {
 		}
 		// Most likely no file descriptors are left. Wait until some are freed.
 		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.log.Warn("accept failed", "err", err, "again in", pause)
+		s.log.Warn("accept failed", "err", err, "retry in", pause)
 		timer := time.NewTimer(pause)
 		<-timer.C
 	}

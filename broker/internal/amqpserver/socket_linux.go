@@ -48,8 +48,8 @@ func inspect(socket net.Conn) (s socketState) {
 			return
 		}
 		// If the client doesn't read, its host gets TCP window probes instead of data. Probes can be
-		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are ages,
-		// not timestamps.
+		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are the
+		// times elapsed since those events, not timestamps.
 		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
 		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}
 	})

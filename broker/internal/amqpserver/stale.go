@@ -5,9 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A delivery is stale if it arrived before a pause of this process (SIGSTOP, or a pause by the
-// hypervisor). During the pause, the group's leader may have declared this broker lost and given
-// the message to another consumer. The pause detector starts a new epoch after each pause.
+// This process can be paused, by SIGSTOP or by the hypervisor. A delivery is stale if it arrived
+// before such a pause. During the pause, the group's leader may have declared this broker lost and
+// given the message to another consumer. The pause detector starts a new epoch after each pause.
 //
 //  1. Before each write to the socket the writer reads the epoch. If the epoch has changed, the
 //     deliveries in the buffer are taken out again (removeStale).
@@ -22,8 +22,8 @@ import (
 // progress can't be held back either. That rest is at most one buffer (64 KiB plus the delivery
 // that filled the buffer) or one large body.
 
-// stillOwned reports whether a possibly stale delivery can be written now. If not, it holds the
-// delivery back or skips it.
+// stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
+// holds the delivery back or skips it.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
 	if to.stale > 0 {
@@ -73,8 +73,8 @@ func (w *writer) encodeCancelOk(d *delivery) {
 	w.encoded = append(w.encoded, e)
 }
 
-// writeStale goes through all deliveries that are held back, in order, and writes those
-// that are known to be still owned. O(n), so it runs only after a leader has answered.
+// writeStale goes through all held-back deliveries in order, and writes those whose channel is
+// known to still own the message. It takes linear time, so it runs only after a leader has answered.
 func (w *writer) writeStale() error {
 	stale := w.stale
 	w.stale = nil
@@ -93,8 +93,8 @@ func (w *writer) writeStale() error {
 	return nil
 }
 
-// removeStale takes the deliveries out of the buffer and holds them back: they were
-// encoded before a pause. Other frames stay.
+// removeStale takes the deliveries out of the buffer and holds them back, because they were
+// encoded before a pause. Other frames stay in the buffer.
 func (w *writer) removeStale() {
 	kept, at := w.buffer[:0], 0
 	for i := range w.encoded {

@@ -12,9 +12,9 @@ const (
 	checksPerHeartbeat = 5
 )
 
-// stalls watches a connection while it waits for this broker: for a group, for the end of an alarm,
-// or for memory. The socket isn't read then, so a disconnect would otherwise go unnoticed. The
-// timer runs only during a stall. Safe from any goroutine.
+// stalls watches a connection during a stall, that is, while the connection waits for a group, for
+// the end of an alarm, or for memory. The socket isn't read during a stall, so a disconnect would
+// otherwise go unnoticed. The timer runs only during a stall. Safe from any goroutine.
 type stalls struct {
 	mu struct {
 		sync.Mutex
@@ -24,7 +24,7 @@ type stalls struct {
 	}
 }
 
-// now reports whether the connection waits for this broker.
+// now reports whether the connection is stalled at this moment.
 func (s *stalls) now() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -164,7 +164,7 @@ func (s *Server) Count(t *figures.Totals) {
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.QueuesDeclared = n.queuesDeclared.Load()
-	// A connection that ends after this call is counted once: in "open", not in "ended".
+	// A connection that ends after this call is counted only once, among the open connections.
 	open, ended := s.connections.counted()
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent

@@ -18,8 +18,8 @@ type submission struct {
 	result   func(error) // receives a transaction's result, on the group's goroutine
 }
 
-// submit waits until the windows have room for a submission and hands it to the group.
-// The arguments "slot" and "counted" belong to the calling goroutine.
+// submit waits until the flow-control windows have room for a submission, and then hands the
+// submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
 	b.conn.server.held.addHuge(s.size)
@@ -32,11 +32,11 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 
 // submit submits a transaction's part for one group. It runs on a goroutine of tx.commit.
 //
-// The callback "result" is called for each submission, with an error if no leader accepts the
+// The callback is called once for each submission. It gets an error if no leader accepts the
 // submission in time. A part with acks does not time out: it is retried in full with the next
 // leader. The reason is that the channel has already forgotten the acked messages. If the acks were
-// dropped, those messages would be delivered again as new ones. The acks come last, so that they
-// never apply without the publishes.
+// dropped, those messages would be delivered again as new ones. The acks go into the last
+// submission, so that they are never applied without the publishes.
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, Submission: gateway.Submission{
@@ -85,7 +85,8 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 }
 
-// deadLetterBytes is the nominal size of a rejected message in the dead-letter window.
+// deadLetterBytes is the size that each rejected message counts for in the connection's limit on
+// pending dead letters, whatever its real size.
 const deadLetterBytes = 1 << 10
 
 // deadLetter hands rejected messages to the group's dead-letter worker. It blocks while too many of

@@ -33,7 +33,7 @@ type tallied struct {
 	figures.Counters
 	channel  *channel
 	exchange *exchangeCounts // the exchange of the publishes; nil if there were none
-	queued   uint64          // destination queues, summed over the publishes
+	queued   uint64          // number of destination queues, summed over the publishes
 }
 
 // of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the

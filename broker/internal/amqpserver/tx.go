@@ -23,13 +23,13 @@ const (
 
 // transaction buffers a channel's publishes and settlements until tx.commit. Each group then gets
 // its part as one submission, which is applied atomically. A very large part is split into several
-// submissions. Owned by the goroutine that owns the channel.
+// submissions. Only the goroutine that owns the channel uses a transaction.
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
 	returns     []byte // encoded basic.return frames for unroutable mandatory publishes
-	bytes       int    // memory that the publishes will need in their groups; counted as held
-	relocations uint64 // Metadata.Relocations before the first publish
+	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
+	relocations uint64 // value of Metadata.Relocations before the first publish
 }
 
 // txPart holds a transaction's ops for one group.
@@ -191,7 +191,8 @@ func (tx *transaction) commit(ctx context.Context, c *connection) error {
 	return failure
 }
 
-// txRollback drops the publishes; deliveries that were settled are unacked again.
+// txRollback drops the transaction's publishes. The deliveries that the transaction settled become
+// unacked again.
 func (ch *channel) txRollback() error {
 	if ch.mode.Load() != modeTx {
 		return amqp.PreconditionFailed("channel is not transactional")

@@ -19,7 +19,7 @@ type unackedDelivery struct {
 
 // chunk holds the deliveries with 64 consecutive tags.
 type chunk struct {
-	live    uint64 // bit i: entries[i] is unacked
+	live    uint64 // bit i is set if entries[i] is unacked
 	since   int64  // when the first entry was delivered, in Unix nanoseconds
 	entries [unackedChunk]unackedDelivery
 }
@@ -185,7 +185,7 @@ func (u *unacked) drop() {
 }
 
 // of returns the number of unacked deliveries from q, and roughly when the oldest was delivered.
-// The time comes from the first delivery in the same chunk. O(unacked deliveries).
+// That time is when the first delivery in the same chunk was made. It scans all unacked deliveries.
 func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -146,7 +146,7 @@ func (w *writer) writeSegments(out *outgoing) error {
 }
 
 // encode appends basic.deliver or basic.get-ok with its content. It skips deliveries to closed
-// channels, because those messages are requeued. It holds back stale deliveries.
+// channels, because the groups requeue those messages. It holds back stale deliveries.
 func (w *writer) encode(d *delivery) error {
 	to := d.to
 	channel := to.channel
@@ -216,8 +216,9 @@ func (w *writer) encode(d *delivery) error {
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
-// message is skipped. If the queue still exists, this broker's disk is damaged. Then unreadable logs
-// the error, reports it to the client and closes the connection, so that the message is requeued.
+// message is skipped. If the queue still exists, this broker's disk is damaged. In that case the
+// writer logs the error, reports it to the client and closes the connection, so that the message
+// is requeued.
 func (w *writer) unreadable(d *delivery, err error) error {
 	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
 		q := d.to.queue
@@ -258,8 +259,8 @@ func (w *writer) flushFull() error {
 	return w.flush()
 }
 
-// flush writes the buffer, without the deliveries that have become stale since they were encoded. A
-// write may free the last result of Bodies.Content: see writer_large.go.
+// flush writes the buffer, without the deliveries that have become stale since they were encoded.
+// During the write, the body that Bodies.Content last returned may be freed: see writer_large.go.
 func (w *writer) flush() error {
 	if epoch := w.conn.server.config.Pause.Epoch(); epoch != w.epoch {
 		w.epoch = epoch
@@ -315,8 +316,8 @@ func (w *writer) addCredit(to *consumer) {
 }
 
 // credit reports written deliveries to the groups. For a consumer with acks, it defers the report
-// until a quarter of maxUnwritten has accumulated. For a no-ack consumer it reports at once, because
-// the report settles the messages.
+// until the unreported deliveries reach a quarter of maxUnwritten. For a no-ack consumer it reports
+// at once, because the report settles the messages.
 func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil

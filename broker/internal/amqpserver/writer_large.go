@@ -16,7 +16,7 @@ import (
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
 
 const (
-	// Bodies of at least largeBody bytes need a reservation.
+	// A writer must reserve memory before it loads a body of largeBody bytes or more.
 	largeBody = 64 << 10
 	// maxBodyFrame limits the frame size for large bodies, even if frame_max is higher. This keeps
 	// the writer's buffer small.
@@ -27,10 +27,10 @@ const (
 	maxBodyTime = time.Second
 )
 
-// bodyMemory counts the large bodies that writers have loaded. Safe from any goroutine.
+// bodyMemory counts the bytes of the large bodies that writers have loaded. Safe from any goroutine.
 type bodyMemory struct {
 	sharedWindow
-	awaited atomic.Int64 // writers that wait for room
+	awaited atomic.Int64 // number of writers that wait for room
 	watched atomic.Bool  // whether a call of reclaim is scheduled
 	// writes lists the writers that have a reservation and are writing to their sockets. While a
 	// writer is listed, this mutex guards writer.large and writer.bodies.
@@ -47,7 +47,8 @@ type loadedBody struct {
 	timeout  time.Duration // how long one write may block: see bodyTime
 }
 
-// largeContent appends a large content to the buffer, and writes the buffer whenever it is full.
+// largeContent appends the header and body frames of a large message to the buffer, and writes the
+// buffer whenever it is full.
 func (w *writer) largeContent(d *delivery, properties, body []byte) error {
 	channel, size := d.to.channel.number, len(body)
 	limit := amqp.MaxBody(min(w.conn.frameMax, maxBodyFrame))
@@ -146,7 +147,7 @@ func (m *bodyMemory) endWrite(w *writer) {
 	delete(m.writes.deadlines, w)
 }
 
-// watch runs reclaim every bodyTime while a writer waits for room.
+// watch schedules reclaim to run every bodyTime while a writer waits for room.
 func (m *bodyMemory) watch() {
 	if m.watched.CompareAndSwap(false, true) {
 		time.AfterFunc(bodyTime, m.reclaim)

@@ -104,9 +104,9 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 	return groups, err
 }
 
-// captureInOrder captures the backlogs of the groups. If a queue is being relocated, its former
-// group is captured before its new group. A message in transit between the two groups is then in at
-// least one capture.
+// captureInOrder captures the groups' backlogs, that is, the messages now in their selected queues.
+// If a queue is being relocated, its former group is captured before its new group, so that a
+// message in transit between the two groups is in at least one capture.
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
 	left := make(map[entry.GroupID][]entry.GroupID) // maps a destination group to the former groups
 	s.Metadata.View(func(state *topology.State) {

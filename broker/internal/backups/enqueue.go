@@ -50,7 +50,7 @@ type enqueuer struct {
 	context     context.Context
 	pending     map[entry.GroupID]*gateway.Submission
 	slots       chan struct{} // semaphore: one element per submission in flight
-	relocations uint64        // value of Metadata.Relocations when targets was last updated
+	relocations uint64        // value of Metadata.Relocations when the targets were last updated
 
 	mu  sync.Mutex
 	err error // the error of the first failed submission
@@ -119,10 +119,10 @@ func (e *enqueuer) add(m *backup.Message) error {
 		return err
 	}
 	if int64(len(content.Body)) > e.MaxMessageSize {
-		return fmt.Errorf("a message of %d bytes is above --max-message-size %d (too little memory lowers it: see serve --check)", len(content.Body), e.MaxMessageSize)
+		return fmt.Errorf("a message of %d bytes exceeds --max-message-size %d (the broker lowers that limit when it has too little memory: see serve --check)", len(content.Body), e.MaxMessageSize)
 	}
 	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
-		m.CutBCC() // A broker of release 0.2.0 would send the BCC routing keys to consumers.
+		m.CutBCC() // A broker that runs version 0.2.0 would send the BCC routing keys to consumers.
 	}
 	priority := amqp.RawProperties(content.Properties).Priority()
 	for i := range m.Copies {

@@ -52,7 +52,8 @@ func (p *plan) conflict(format string, args ...any) {
 	p.conflicts = append(p.conflicts, fmt.Sprintf(format, args...))
 }
 
-// check counts an existing object as kept, or records its difference as a conflict.
+// check records the difference between an existing object and the backup as a conflict. If there is
+// no difference, it counts the object as kept.
 func (p *plan) check(difference *amqp.Error) {
 	if difference != nil {
 		p.conflict("%s", difference.Text)
@@ -61,8 +62,8 @@ func (p *plan) check(difference *amqp.Error) {
 	p.kept++
 }
 
-// compare builds a plan by comparing the backup with the current topology. The argument "by" is
-// the restoring user.
+// compare builds a plan by comparing the backup with the current topology. The last argument names
+// the user that runs the restore.
 func compare(wanted, now *topology.State, by string) *plan {
 	p := &plan{existing: make(map[*topology.Queue]*topology.Queue)}
 	for _, v := range wanted.Vhosts() {
@@ -87,8 +88,8 @@ func compare(wanted, now *topology.State, by string) *plan {
 }
 
 // missing returns the wanted objects that don't exist now. If an object exists but differs, missing
-// calls the function "conflict" and records a non-empty result as a conflict. All other objects
-// count as kept.
+// asks the callback for a description, and records a non-empty description as a conflict. All other
+// existing objects count as kept.
 func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
 	index := topology.ByKey(now)
 	for _, one := range wanted {
@@ -157,8 +158,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 			p.conflict("user %q has a different password or different tags", u.Name)
 		}
 	}
-	// First create the users that can manage users. If guest were the only such user, it could not
-	// be demoted.
+	// First create the users that can manage users. The restore may demote guest, and that is
+	// refused while guest is the only such user.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
 	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
 	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
@@ -172,8 +173,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 // concurrency is how many queues are declared or counted concurrently.
 const concurrency = 32
 
-// eachConcurrently calls f for each element of list and returns the first error. The constant
-// "concurrency" limits the number of parallel calls.
+// eachConcurrently calls f for each element of list, with a bounded number of calls in parallel.
+// It returns the first error.
 func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -32,8 +32,8 @@ const cleanTime = time.Minute
 // of brokers. Existing objects that match the backup are kept.
 //
 // Before Restore changes anything, it may return httpapi.ErrNotFound, httpapi.ErrRefused or an error
-// of package backup. After a later error, Restore deletes the queues that it created, and wraps the
-// error in ErrStopped.
+// from package backup. If an error occurs after the changes have begun, Restore deletes the queues
+// that it created, and wraps the error in ErrStopped.
 func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done httpapi.Restored, err error) {
 	r, err := backup.NewReader(from)
 	if err != nil {
@@ -202,7 +202,7 @@ func (j *restoration) undo(ctx context.Context) string {
 	})
 	switch {
 	case ctx.Err() != nil || left.Load() > 0:
-		return fmt.Sprintf("; some of the %d queues that were made are still there, with a part of their messages: delete them", len(j.made))
+		return fmt.Sprintf("; some of the %d queues that the restore created still exist and hold only part of their messages: delete those queues", len(j.made))
 	case j.done.Messages > 0 && len(j.plan.existing) > 0:
 		return "; the queues that were made are deleted again, and existing queues may have received some messages"
 	}
@@ -223,8 +223,8 @@ const (
 	maxChangeBytes = 256 << 10
 )
 
-// add takes the results of calling one of package topology's Append functions on c.ops. It flushes
-// the batch when the batch is full.
+// add records one more op in the batch. Its arguments are the results of calling one of package
+// topology's Append functions on c.ops. It flushes the batch when the batch is full.
 func (c *changes) add(ops []byte, err error) {
 	if c.err != nil {
 		return

@@ -48,7 +48,7 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 	})
 }
 
-// ofUsers adds the user limits and topic permissions.
+// ofUsers adds the ops for the user limits and topic permissions to c.
 func (r *rules) ofUsers(c *changes) {
 	for _, l := range r.limits {
 		if l.of.User {
@@ -60,8 +60,8 @@ func (r *rules) ofUsers(c *changes) {
 	}
 }
 
-// ofVhosts adds the vhost limits and parameters. It runs after the queues are created, because a
-// backup may hold more queues than its own limit allows.
+// ofVhosts adds the ops for the vhost limits and the parameters to c. It runs after the queues are
+// created, because a vhost in a backup may have more queues than the vhost's limit allows.
 func (r *rules) ofVhosts(c *changes) {
 	for _, l := range r.limits {
 		if !l.of.User {

@@ -13,8 +13,9 @@
 // log until they are read: see queuegroup.Capture.
 //
 // A backup does not include producers' sequence numbers. Each group tracks these numbers for its own
-// queues, and a restored queue may be assigned to another group. With restored numbers, that group
-// could mistake a publish that had reached only some of its queues for a complete publish.
+// queues, and a restored queue may be assigned to another group. If the numbers were restored, that
+// group could drop a resent publish as a duplicate, although the publish had reached only some of
+// the group's queues.
 package backups
 
 import (
@@ -36,7 +37,7 @@ var ErrStopped = errors.New("backups: stopped")
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
 	Name, Version string
-	// AckQuorum is the default for queues that set none.
+	// AckQuorum is the default ack quorum, for queues that don't set their own.
 	AckQuorum string
 	// MaxMessageSize bounds a message's body, in bytes.
 	MaxMessageSize int64
@@ -44,7 +45,7 @@ type Config struct {
 	Gateways       *base.Table[entry.GroupID, *gateway.Client]
 	Metadata       *metadata.Store
 	Bodies         *bodies.Source
-	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "".
+	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
 	// CallContext bounds how long a change may wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)

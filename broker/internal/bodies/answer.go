@@ -13,7 +13,7 @@ import (
 )
 
 // answer collects the pieces of another broker's answer to a fetch or to a request for a backlog.
-// Source.mu guards it until the field "done" is set.
+// Source.mu guards the struct until the answer is complete or has failed.
 type answer struct {
 	from    string
 	request *gateway.Message

@@ -81,9 +81,9 @@ type localBacklog struct {
 	*queuegroup.Capture
 	source  *Source
 	id      entry.GroupID
-	next    queue.Backlogged // valid if the field "more" is true
+	next    queue.Backlogged // the next message; valid only if b.more is true
 	more    bool
-	index   uint64 // log index of payload
+	index   uint64 // index of the log entry in b.payload
 	payload []byte
 	message backup.Message
 	encoded []byte

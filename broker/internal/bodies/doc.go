@@ -11,7 +11,7 @@
 //	5  the log, on disk
 //
 // At low delivery rates the leader sends the bodies with the deliveries, even to a broker that has a
-// copy. If the local copy has not applied a delivery's entry yet, the reader waits until it has.
+// copy. If the local copy has not applied a delivery's entry yet, the reader waits for that.
 //
 // A fetch (gateway.MsgFetch) requests several bodies at once, including those for the connection's
 // next deliveries. The answer comes in pieces (gateway.MsgFetched). The leader is asked first, then

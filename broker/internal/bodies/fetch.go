@@ -36,7 +36,7 @@ var (
 // fetch gets message bodies from other brokers, in the order of refs. It tries one broker after
 // another until ctx ends or fetchTimeout passes.
 //
-// Errors: log.ErrNotFound when one of the messages is gone, errNoBody.
+// Errors: log.ErrNotFound if one of the messages is gone; errNoBody if no broker sent the bodies.
 func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -60,7 +60,7 @@ func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) (
 		if bodies, err = s.fetchFrom(ctx, from, g, refs); err == nil || errors.Is(err, log.ErrNotFound) {
 			return bodies, err
 		}
-		s.Logger.Debug("fetching messages from another broker", "group", g, "not from", from, "err", err)
+		s.Logger.Debug("fetching messages from another broker failed", "group", g, "peer", from, "err", err)
 		_ = base.Sleep(ctx, pieceTimeout/100)
 	}
 	return nil, fmt.Errorf("%w: %w", errNoBody, cmp.Or(err, ctx.Err()))

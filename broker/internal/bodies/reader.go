@@ -36,11 +36,11 @@ type Reader struct {
 	context context.Context
 	slot    *slots.Slot
 	group   entry.GroupID
-	index   uint64 // log index of payload; 0 for none
+	index   uint64 // index of the log entry in r.payload; 0 for none
 	payload []byte
-	buffer  []byte // the storage of payload, if this reader read it from the log
-	// upcoming lists the deliveries that will be read next. The field "passed" is the index of the
-	// next delivery in that list.
+	buffer  []byte // backs r.payload, if this reader read the entry from the log
+	// upcoming lists the deliveries that will be read next, and r.passed is the index of the next
+	// delivery in that list.
 	upcoming gateway.UpcomingBodies
 	passed   int
 	// fetched holds the bodies from the last fetch, and fetchedOf is their group.
@@ -105,7 +105,8 @@ func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	return r.payload[ref.Offset:end], nil
 }
 
-// load reads a message's entry, once this broker's copy of the group has applied it.
+// load reads a message's log entry. It first waits until this broker's copy of the group has
+// applied that entry.
 func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	index := ref.Index
 	r.index, r.payload = 0, nil

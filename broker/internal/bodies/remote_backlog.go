@@ -19,7 +19,7 @@ const (
 	// copyTimeout is how long a broker may take to send the next piece of a backlog.
 	copyTimeout = 30 * time.Second
 	// copyIdle is how long a backlog stays open if the broker that reads it sends nothing. That broker
-	// may read other groups first, so it sends keep-alives.
+	// may read other groups' backlogs first, so it sends keep-alives in the meantime.
 	copyIdle          = 2 * time.Minute
 	keepAliveInterval = 20 * time.Second
 )
@@ -105,7 +105,7 @@ type servedKey struct {
 // served is a local backlog that another broker is reading.
 type served struct {
 	mu      sync.Mutex // held while a request is answered
-	backlog Backlog    // nil once it is closed
+	backlog Backlog    // nil once the backlog is closed
 	idle    *time.Timer
 }
 

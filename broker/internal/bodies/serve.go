@@ -10,7 +10,7 @@ import (
 const (
 	// pieceBytes is the maximum number of body bytes in one piece.
 	pieceBytes = 512 << 10
-	// roomPoll is the polling interval for room on a busy link.
+	// roomPoll is how often a sender checks whether a busy link has room again.
 	roomPoll = 2 * time.Millisecond
 )
 

@@ -14,7 +14,7 @@ var admission struct {
 	running atomic.Int32 // the number of admitted tests that are still running
 }
 
-// Admit delays a cluster test until there is spare CPU time, or no other cluster test is running.
+// Admit delays a cluster test until there is spare CPU time, or until no other cluster test runs.
 // Too many brokers at once would miss heartbeats and lose their leaders. A fixed limit is not
 // enough, because capacity depends on the machine's load and on the race detector.
 func Admit(t testing.TB) {
@@ -23,7 +23,7 @@ func Admit(t testing.TB) {
 	}
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
-	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // A cap is needed too: clusters grow after admission.
+	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Also cap the number: a test adds load only after it is admitted.
 	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)

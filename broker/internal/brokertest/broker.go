@@ -59,7 +59,8 @@ func StopBroker(t testing.TB, b *broker.Broker) {
 
 // FreeAddress returns a loopback address that stays reserved until the test ends, even while the
 // broker that uses it is stopped. To keep other tests and processes away, FreeAddress binds the UDP
-// port with the same number. It picks ports below both the ephemeral ports and package freeport's.
+// port with the same number. Its ports are below the ephemeral range and below the range that
+// package freeport uses.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	const lowest, count = 7000, 3000

@@ -120,7 +120,7 @@ func (c Client) PublishAll(exchange, key string, messages ...amqp091.Publishing)
 	return acked
 }
 
-// ExpectQueue empties a queue and checks its messages.
+// ExpectQueue empties a queue and compares its messages with the space-separated bodies.
 func (c Client) ExpectQueue(queue, bodies string) {
 	c.T.Helper()
 	var got []string
@@ -169,7 +169,7 @@ func (c Client) Take(queue string, n int) string {
 	return strings.Join(bodies, " ")
 }
 
-// PublishRange publishes messages first…last-1 to a queue.
+// PublishRange publishes messages to a queue. Their bodies are the numbers from first to last-1.
 func (c Client) PublishRange(queue string, first, last int) {
 	c.T.Helper()
 	var messages []amqp091.Publishing

@@ -52,7 +52,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		c.Configs[name] = config
 	}
 	t.Cleanup(func() {
-		for _, name := range c.Names { // Mark all as isolated, or the last to stop would wait seconds for a leader.
+		for _, name := range c.Names { // Mark all as isolated, or the last broker to stop would wait seconds for a leader.
 			c.Isolated[name] = true
 		}
 		c.Stop(c.Running()...)
@@ -60,7 +60,8 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	return c
 }
 
-// StartFormedCluster is like StartCluster, but also waits until the members can be changed.
+// StartFormedCluster is like StartCluster, but also waits until the cluster accepts membership
+// changes.
 func StartFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	t.Helper()
 	c := StartCluster(t, n, change...)

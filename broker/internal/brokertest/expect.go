@@ -47,7 +47,7 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Eventually waits until a condition holds. The label "what" appears in the timeout message.
+// Eventually waits until a condition holds. On a timeout it fails the test with the given label.
 func Eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	Within(t, longTimeout, what, holds)
@@ -96,8 +96,8 @@ func Numbers(n int) (bodies []string) {
 	return bodies
 }
 
-// Size returns the argument "short" if the -short flag is set, and "full" otherwise. Runs with the
-// race detector set that flag.
+// Size returns its first argument in a full run, and its second argument if the -short flag is set.
+// Test runs that use the race detector set -short.
 func Size(full, short int) int {
 	if testing.Short() {
 		return short

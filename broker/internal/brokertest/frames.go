@@ -45,7 +45,7 @@ func ExpectRequest(c *Raw, body string) string {
 	return p.ReplyTo
 }
 
-// ExpectReply checks the next reply that a client from Requester receives.
+// ExpectReply checks the next reply that c receives. c must have been created by Requester.
 func ExpectReply(c *Raw, body, name string) {
 	c.T.Helper()
 	if d, got := c.Delivery(); got != body || d.ConsumerTag != "answers" || d.RoutingKey != name || d.Exchange != "" || d.Redelivered {
@@ -82,7 +82,7 @@ func AckQuorum(q any) func(*amqp.QueueDeclare) {
 	}
 }
 
-// AtLeast sets a publish's ack quorum.
+// AtLeast returns an option that sets the minimum ack quorum of a publish.
 func AtLeast(q any) func(*amqp.BasicPublish, *amqp.Properties) {
 	return func(_ *amqp.BasicPublish, p *amqp.Properties) { p.Headers = amqp.Table{queueargs.AckQuorumKey: q} }
 }

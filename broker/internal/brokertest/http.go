@@ -92,7 +92,7 @@ func AwaitEmpty(t testing.TB, b *broker.Broker, queue string) {
 	Within(t, 2*Timeout, "queue "+queue+" to be empty", func() bool { return Queue(t, b, queue).Messages == 0 })
 }
 
-// AwaitFormed waits until a broker writes the newest formats and knows its cluster's members.
+// AwaitFormed waits until a broker uses the newest format level and knows its cluster's members.
 func AwaitFormed(t testing.TB, b *broker.Broker) {
 	t.Helper()
 	Eventually(t, "the broker to know the members and use the newest format level", func() bool {
@@ -129,7 +129,8 @@ func Decode[T any](t testing.TB, text string) (v T) {
 	return v
 }
 
-// MoveAll moves all messages as the command line does, and starts over when a request fails.
+// MoveAll moves all messages from one queue to another, as the command-line tool does. It starts
+// over when a request fails.
 func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 	for after := "0"; t.Context().Err() == nil; {
 		code, text := Try(t, b, Guest, "POST", "queues/%2f/"+from+"/messages/move", fmt.Sprintf(`{"to":%q,"after":%q}`, to, after))
@@ -160,6 +161,6 @@ func AwaitDeleted(t *testing.T, b *broker.Broker, name string) {
 	_, err := OpenChannel(t, Dial(t, b.AMQPAddr().String())).QueueDeclarePassive(name, false, false, false, false, nil)
 	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != 404 {
-		t.Errorf("looking up %s returned %v, want 404", name, err)
+		t.Errorf("a passive declare of queue %s returned %v, want error 404", name, err)
 	}
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Status returns the cluster as the broker "at" sees it.
+// Status asks the given broker for its view of the cluster.
 func (c *Cluster) Status(at string) httpapi.Cluster {
 	c.T.Helper()
 	return Get[httpapi.Cluster](c.T, c.Brokers[at], "cluster")
 }
 
-// Member returns a member as the broker "at" sees it, or the zero value if there is none.
+// Member asks the first broker about the second. It returns the zero value if the first broker
+// knows no such member.
 func (c *Cluster) Member(at, name string) httpapi.Broker {
 	c.T.Helper()
 	for _, b := range c.Status(at).Brokers {
@@ -28,15 +29,15 @@ func (c *Cluster) Member(at, name string) httpapi.Broker {
 	return httpapi.Broker{}
 }
 
-// Reaches reports whether the broker "at" is connected to another broker and trusts it.
+// Reaches reports whether the first broker is connected to the second broker and trusts it.
 func (c *Cluster) Reaches(at, name string) bool {
 	c.T.Helper()
 	m := c.Member(at, name)
 	return m.Running && !m.DataLost
 }
 
-// Group returns a group as the broker "at" sees it. The status omits a group while the group's loop
-// is busy, so Group waits until the group is listed.
+// Group asks the given broker for the status of a group. The broker omits a group from its status
+// while the group's loop is busy, so Group waits until the group is listed.
 func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
 	c.T.Helper()
 	c.Eventually(fmt.Sprintf("group %d to appear in the status of %s", id, at), func() bool {
@@ -56,8 +57,8 @@ func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 	return c.Group(name, g).Role != httpapi.RoleNone
 }
 
-// Leader waits until all running brokers agree on a group's leader, and returns it. Brokers listed
-// in "but" are neither asked nor accepted as the leader.
+// Leader waits until all running brokers agree on a group's leader, and returns that leader. Any
+// brokers given as arguments are excluded: they are neither asked nor accepted as the leader.
 func (c *Cluster) Leader(g entry.GroupID, but ...string) (leader string) {
 	c.T.Helper()
 	names := c.Others(but...)
@@ -90,8 +91,8 @@ func (c *Cluster) Transfer(g entry.GroupID, to string) {
 	})
 }
 
-// Post sends an operator's request to /api/cluster/ACTION at a broker, and expects a status. It returns
-// the reason of a refusal.
+// Post sends an operator's request to /api/cluster/ACTION at a broker, and expects the given HTTP
+// status. If the broker refuses the request, Post returns the reason.
 func (c *Cluster) Post(at, action string, request any, want int) string {
 	c.T.Helper()
 	body, err := json.Marshal(request)
@@ -121,7 +122,7 @@ func (c *Cluster) Outsider(g entry.GroupID) string {
 	return c.Others(c.Group(c.Running()[0], g).Members...)[0]
 }
 
-// IsRemoved reports whether the broker "at" knows that the named broker is no longer a member.
+// IsRemoved reports whether the first broker is no longer a member, according to the second broker.
 func (c *Cluster) IsRemoved(name, at string) bool {
 	c.T.Helper()
 	return c.Member(at, name).State == ""
@@ -134,7 +135,7 @@ func (c *Cluster) Remove(name string) {
 	c.AwaitRemoval(name)
 }
 
-// Join starts another broker, which joins the others.
+// Join starts a new broker, which joins the cluster through b1 and b2.
 func (c *Cluster) Join(name string) {
 	c.T.Helper()
 	c.JoinAt(name, c.Configs["b1"].ClusterSecret, c.Configs["b1"].Cluster["b1"], c.Configs["b1"].Cluster["b2"])

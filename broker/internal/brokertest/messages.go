@@ -65,7 +65,7 @@ func Texts(bodies string) (messages []amqp091.Publishing) {
 	return messages
 }
 
-// Expiring is a message with an expiration.
+// Expiring returns a message with an expiration.
 func Expiring(body, expiration string) amqp091.Publishing {
 	return amqp091.Publishing{Body: []byte(body), Expiration: expiration}
 }
@@ -92,7 +92,8 @@ func ExpiresAfter(milliseconds int32) amqp091.Table { return amqp091.Table{"x-ex
 // SingleActive holds the arguments of a queue with a single active consumer.
 var SingleActive = amqp091.Table{"x-single-active-consumer": true}
 
-// ExpectRange expects the messages first…last-1 in order, acks them, and returns the final delivery.
+// ExpectRange expects messages whose bodies are the numbers from first to last-1, in order. It acks
+// them and returns the final delivery.
 func ExpectRange(t *testing.T, deliveries <-chan amqp091.Delivery, first, last int) (d amqp091.Delivery) {
 	t.Helper()
 	for i := first; i < last; i++ {

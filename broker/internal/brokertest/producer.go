@@ -22,7 +22,7 @@ func NewProducer(t *testing.T, address, name string) Producer {
 	return Producer{Client: Client{Channel: ch, T: t}, Name: name}
 }
 
-// Message returns a publish with the given sequence number, which is also its body.
+// Message returns a publish with the given sequence number. The number is also the body.
 func (p Producer) Message(sequence any) amqp091.Publishing {
 	return amqp091.Publishing{
 		Body:    fmt.Append(nil, sequence),
@@ -30,7 +30,7 @@ func (p Producer) Message(sequence any) amqp091.Publishing {
 	}
 }
 
-// Put publishes all messages, waits for their confirms, and returns the nacked ones.
+// Put publishes all messages, waits for their confirms, and returns the bodies of the nacked ones.
 func (p Producer) Put(exchange, key string, publishes ...amqp091.Publishing) (nacked []string) {
 	p.T.Helper()
 	for i, acked := range p.PublishAll(exchange, key, publishes...) {

@@ -243,8 +243,8 @@ func (c *Raw) Get(queue string) (*amqp.BasicGetOk, amqp.Properties, string) {
 	return ok, p, body
 }
 
-// ExpectSilence checks that no frame is pending: it sends a harmless method and expects its answer as the
-// next frame on channel 1.
+// ExpectSilence checks that no frame is pending. It sends a harmless method, and expects the answer
+// to be the next frame on channel 1.
 func (c *Raw) ExpectSilence() {
 	c.T.Helper()
 	Call[*amqp.ChannelFlowOk](c, &amqp.ChannelFlow{Active: true})
@@ -395,7 +395,8 @@ func (c *Raw) ExpectQueue(queue string, want ...string) {
 	ExpectMessages(c.T, queue, append(got, c.Drain(queue)...), want)
 }
 
-// markIfMissing reports a broken promise if the test ends before an expected message has arrived.
+// markIfMissing reports a failure with the prefix BrokenPromise if the test ends before an expected
+// message has arrived.
 func (c *Raw) markIfMissing(arrived *bool) {
 	if !*arrived {
 		c.T.Error(BrokenPromise + "an expected message did not arrive")

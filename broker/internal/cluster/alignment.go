@@ -30,8 +30,9 @@ func (c *Cluster) Announced() Announced {
 }
 
 // Align returns the topology's members, updated to match the topology's raft configuration and the
-// brokers' announcements. It returns nil if the members already match both. The argument "known" is
-// nil until the topology has members. The topology's leader calls Align at format level 1 and above.
+// brokers' announcements. It returns nil if the members already match both. The first argument is
+// the current member list, or nil if the topology has none yet. The topology's leader calls Align
+// at format level 1 and above.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
 		return m.initialMembers(raft, told)
@@ -65,8 +66,8 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	return next
 }
 
-// raftIDs returns b's raft ids. This includes ids that are in the raft configuration but not yet in
-// the member list "known".
+// raftIDs returns b's raft ids. They include ids that are in the raft configuration but not yet in
+// the given member list.
 func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {

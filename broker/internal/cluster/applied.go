@@ -48,15 +48,15 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until every broker that the function "living" returns has reached index in the given
-// map, which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
+// await waits until every broker that the callback returns has reached index in the given map,
+// which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
 }
 
-// waitUntil calls the function "done" after each change, with mu held, until it returns true.
+// waitUntil calls the callback after each change, with mu held, until the callback returns true.
 // waitUntil returns false if ctx ends first.
 func (a *appliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 	defer context.AfterFunc(ctx, func() {

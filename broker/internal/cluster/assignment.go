@@ -6,8 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// localAdvantage favors groups whose preferred leader is this broker. A queue declared here goes to
-// such a group, unless its queue count exceeds the emptiest group's by more than localAdvantage.
+// localAdvantage favors groups whose preferred leader is this broker. A queue that is declared at
+// this broker goes to such a group, unless the group has more than localAdvantage queues above the
+// count of the emptiest group.
 const localAdvantage = 4
 
 // MostUneven is the largest difference in queue counts that localAdvantage can cause.
@@ -15,7 +16,8 @@ const MostUneven = localAdvantage + 1
 
 // ChooseGroup returns the group for a new queue according to the queue's locator, which may be nil.
 // Ties go to the lowest group id. Only groups that have had a leader are considered; if no group has
-// had one, all groups are. The function "queues" returns the number of queues in a group.
+// had a leader, all groups are considered. The first callback reports whether a group has had a
+// leader, and the second returns the number of queues in a group.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
 	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {

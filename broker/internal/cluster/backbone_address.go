@@ -13,8 +13,8 @@ const maxAnnounced = 8
 // WithAddress returns the members with a new backbone address for the broker that has the given
 // raft id. It returns nil if nothing changes, and ErrNoMember for an unknown id.
 //
-// REQUIRES: format level 2. A leader of release 0.2.0 would overwrite the address with the one from
-// its own flags.
+// REQUIRES: format level 2. A leader that runs version 0.2.0 would overwrite the address with the
+// one from its own flags.
 func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)
@@ -29,7 +29,8 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 	return next, nil
 }
 
-// IsFounder reports whether the members stored in a data directory include a founder with that name.
+// IsFounder reports whether the members stored in a data directory include a founder with that
+// name. A founder is a broker that the cluster was created with.
 func IsFounder(data, name string) bool {
 	m, _ := readMembers(data) // The error can be ignored here, because the function Peers reports it.
 	return m != nil && slices.Contains(m.Founders, name)
@@ -44,9 +45,9 @@ func hasLeft(b *topology.Member, address string) bool {
 // announced one, with two exceptions: the broker has moved away from the given address, or the given
 // address belongs to a removed founder of the same name.
 //
-// If this broker is itself back at a former address, it also accepts former addresses from the
-// operator. The other brokers may be back at their former addresses too, and can't announce their
-// return while they can't reach each other.
+// If this broker has itself returned to a former address, it also accepts the other brokers' former
+// addresses from the operator. Those brokers may have returned to their former addresses too, and
+// they can't announce that while the brokers can't reach each other.
 func (c *Cluster) addressOf(b *topology.Member) string {
 	atStart := c.link.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {
@@ -56,7 +57,7 @@ func (c *Cluster) addressOf(b *topology.Member) string {
 	if hasLeft(b, given) && !c.atFormerAddress || slices.Contains(founders, b.Name) && int(b.Number) > len(founders) {
 		return b.Backbone
 	}
-	if len(b.Announced) == 0 { // A 0.2.0 leader sets b.Backbone from its own flags, which may not work here.
+	if len(b.Announced) == 0 { // A 0.2.0 leader sets b.Backbone from its own flags; that address may not work from this broker.
 		return cmp.Or(given, atStart, b.Backbone)
 	}
 	return cmp.Or(given, b.Backbone)

@@ -6,10 +6,10 @@ import "time"
 // allows for the time that a status message is in transit.
 const maxClockDifference = 10 * time.Second
 
-// compareClocks warns if another broker's wall clock differs from the local one. The argument "sent"
-// is the time of that broker's status in Unix milliseconds, or 0 if that broker runs release 0.1.0.
-// Clock skew makes logs and alarms hard to follow. It affects message expiry only after all brokers
-// were stopped.
+// compareClocks warns if another broker's wall clock differs from the local one. The last argument
+// is the time at which that broker sent its status, in Unix milliseconds, or 0 if that broker runs
+// version 0.1.0. Clock skew makes logs and alarms hard to follow. Skew affects message expiry only
+// when the cluster restarts after all brokers were stopped.
 func (c *Cluster) compareClocks(from string, sent int64) {
 	if sent == 0 {
 		return
@@ -22,7 +22,7 @@ func (c *Cluster) compareClocks(from string, sent int64) {
 	c.mu.Unlock()
 	switch {
 	case differs && !reported:
-		c.Logger.Warn("the clocks of two brokers differ: set them by NTP", "broker", from, "is ahead by", difference.String())
+		c.Logger.Warn("the clocks of two brokers differ: set them by NTP", "broker", from, "ahead by", difference.String())
 	case !differs && reported:
 		c.Logger.Info("the clocks of two brokers agree again", "broker", from)
 	}

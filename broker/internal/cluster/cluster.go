@@ -59,10 +59,10 @@ type Cluster struct {
 	// questions tracks requests between the brokers' HTTP APIs.
 	questions questions
 	// started holds the backbone once Start or Open has set it. Callbacks from the backbone may arrive
-	// before Start returns; they block on the WaitGroup "starting".
+	// before Start returns; they block on the WaitGroup c.starting.
 	started  atomic.Pointer[Backbone]
 	starting sync.WaitGroup
-	// link is the current backbone configuration. The channel "open" is closed once other brokers can
+	// link is the current backbone configuration. The channel c.open is closed once other brokers can
 	// reach this broker.
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
@@ -73,15 +73,15 @@ type Cluster struct {
 	// elections has an entry for each group with a copy on this broker.
 	elections      base.Table[entry.GroupID, *election]
 	beater         *elect.Beater
-	watch          elect.Watch // receives the beats for groups that are quiescent here
+	watch          elect.Watch // receives the heartbeats for groups that are quiescent on this broker
 	balanceLimiter *elect.BalanceLimiter
 	applied        *appliedIndexes
 	transfers      *snapshot.Transfers
 	bodies         *bodies.Source
 	missed         missed
 
-	// changingPeers is held while the backbone's peers change. The map "disconnecting" holds the
-	// brokers that were removed from the cluster but are still peers.
+	// changingPeers is held while the backbone's peers change. c.disconnecting holds the brokers that
+	// were removed from the cluster but are still peers.
 	changingPeers sync.Mutex
 	disconnecting map[string]topology.Member
 
@@ -91,7 +91,7 @@ type Cluster struct {
 		// refusals records the gateways that missed a leader's message. It maps broker and group to the
 		// leader's term.
 		refusals map[string]map[entry.GroupID]uint64
-		// mismatches holds the brokers already logged as having a different release, --copies or --groups.
+		// mismatches holds the brokers whose different release, --copies or --groups was already logged.
 		mismatches map[string]bool
 		// clocks holds the brokers whose wall clock is known to differ.
 		clocks map[string]bool
@@ -118,8 +118,8 @@ type Config struct {
 	Log  Log
 	// Addresses are the URLs at which clients reach this broker.
 	Addresses []string
-	// Gateways holds this broker's gateway to every group. Groups holds its copies of queue groups.
-	// Servers holds the gateway servers of its local groups.
+	// Gateways holds this broker's gateway to every group. Groups holds this broker's copies of queue
+	// groups. Servers holds the gateway servers of the groups that have a copy on this broker.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
@@ -127,9 +127,9 @@ type Config struct {
 	Broker   Broker
 	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
-	// NewTimer creates a timer and returns the function "set", which arms it. The timer calls wake
-	// when the duration has elapsed. Each call of "set" replaces the previous duration. Nil means a
-	// real timer.
+	// NewTimer creates a timer and returns a function that arms the timer with a duration. When that
+	// duration has elapsed, the timer calls the given callback. Arming the timer again replaces the
+	// previous duration. Nil means a real timer.
 	NewTimer func(wake func()) (set func(time.Duration) bool)
 }
 
@@ -153,7 +153,7 @@ type Broker interface {
 	OnPeerUp()
 	OnPeerDown(name string)
 	// OnRebalanced is called once a group that this broker leads is rebalanced. It runs on the group's
-	// loop. The argument "at" holds the numbers of the group's brokers.
+	// loop. The slice holds the broker numbers of the group's members.
 	OnRebalanced(g entry.GroupID, at []uint64)
 }
 

@@ -20,9 +20,9 @@ const (
 	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
 	// dropped the proposal.
 	proposalTimeout = time.Second
-	// lostSuffix is appended to the name of this broker's initial raft id after the broker has lost its
-	// data and taken a replacement id. Raft still counts the initial id as a voter, but that id will
-	// never vote again.
+	// lostSuffix is appended to the name under which this broker's initial raft id is listed, after the
+	// broker has lost its data and taken a replacement id. Raft still counts the initial id as a voter,
+	// but that id will never vote again.
 	lostSuffix = " (lost)"
 )
 
@@ -33,8 +33,8 @@ type proposedChange struct {
 }
 
 // updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
-// the loop round in which the members change. It must not wait for the next tick: with an ack quorum
-// below the majority, an election among outdated voters might compare too few log positions.
+// the loop round in which the members change. The update must not wait for the next tick: with an
+// ack quorum below the majority, an election among outdated voters might compare too few logs.
 func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.cluster.admitReplacements(e.node.Members())
@@ -67,7 +67,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	if !slices.Equal(voters, e.voters) {
 		e.setVoters(voters)
 		if err := e.elector.SetVoters(now, voters); err != nil {
-			e.cluster.Logger.Error("members", "group", e.group, "voters", voters, "err", err)
+			e.cluster.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
 		}
 		for _, name := range e.cluster.others() {
 			e.elector.PeerUp(now, name) // The elector assumes that a new voter is down.
@@ -182,7 +182,7 @@ func (e *election) isNew(name string) bool {
 }
 
 // awaitedVote reports whether every broker that the group waits for (see awaits) is a voter, under
-// its raft id from the map "ids".
+// the raft id that the given map has for that broker.
 func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
 	for name, id := range ids {
 		if e.awaits(name) && !slices.Contains(m.Voters, id) {
@@ -275,13 +275,13 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 	return 0
 }
 
-// voterNames returns the voters, with the preferred leader first and brokers that are losing their
-// copy last.
+// voterNames returns the names of the voters. The preferred leader comes first, and brokers that
+// are losing their copy come last.
 //
-// A broker that regains a copy replays old log entries in which it was a voter. Until it has
-// applied them, it stays a learner, and treats the brokers that the topology names as the voters. If
-// it used the old voters, it would not find the leader among them. It would then start an election
-// and refuse the rest of the log.
+// A broker that regains a copy replays old log entries, from a time when it was a voter. Until the
+// broker has applied those entries, it stays a learner, and takes the voters from the topology
+// instead of the log. If the broker used the old voters, it would not find the leader among them.
+// It would then start an election and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.cluster.Layout
 	if e.node.ReplaysPromised() {
