@@ -23,12 +23,13 @@ const (
 	// once stateFile exists.
 	membersFile = "members"
 	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
-	// the same name that lost its data. This broker then uses its replacement id.
+	// the same name that lost its data. If the file exists, this broker uses a new raft id, called
+	// its replacement id.
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. identity is the directory's identity. The
-// argument "logged" is the highest group id in the directory's log, or -1 if there is none.
+// OpenLayout reads the layout from the data directory, whose id is given as identity. The integer
+// argument is the highest group id in the directory's log, or -1 if the log has no group.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of copies and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
@@ -46,8 +47,8 @@ func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 	return m, writeDurably(filepath.Join(data, membersFile), []byte(members))
 }
 
-// ReadLayout is like OpenLayout but does not modify the directory. The result "members" is the
-// content to write to membersFile, or "" if no write is needed.
+// ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
+// write to membersFile, or "" if no write is needed.
 func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
 	if _, err := os.Stat(filepath.Join(data, recoveryFile)); err == nil {
 		return nil, "", fmt.Errorf("%s: %w", data, errRecovering)
@@ -148,7 +149,7 @@ func warnIgnored(logger *slog.Logger, flag string, asked, inForce any, why strin
 	logger.Warn("ignoring a flag that applies only when a cluster is created", "flag", flag, "given", asked, "in force", inForce, "why", why)
 }
 
-// othersData returns the error for a data directory whose broker names are not the wanted ones.
+// othersData returns the error for a data directory whose broker names are not the requested ones.
 func othersData(names, wanted []string) error {
 	alone := []string{"alone"}
 	switch {
@@ -161,8 +162,8 @@ func othersData(names, wanted []string) error {
 }
 
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
-// members received from the other brokers. Before format level 1, those brokers send only the numbers
-// of copies and groups, so the argument "members" is nil.
+// member list received from the other brokers. Before format level 1, those brokers send only the
+// numbers of copies and groups, so the member list is nil.
 func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {

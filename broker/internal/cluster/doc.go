@@ -14,9 +14,9 @@
 //  1. A member adds the broker to the member list as joining ([Join]). The broker gets a copy of the
 //     topology, and becomes active once that copy is a voter ([Layout.Align]).
 //  2. The topology's leader calls [Rebalance] (rebalance.go), which adds the broker to the placement
-//     of one queue group. The broker sees the new members and opens an empty copy.
+//     of one queue group. The broker sees the new placement and opens an empty copy.
 //  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
-//     it the log. If the log's start is gone, package snapshot sends a checkpoint first.
+//     it the log. If the start of the log has been deleted, package snapshot sends a checkpoint first.
 //  4. Once the learner has caught up, the leader makes it a voter and removes any member that
 //     loses its copy. The leader then reports the group as rebalanced, and step 2 is repeated for
 //     the next group.
@@ -52,7 +52,7 @@
 // other brokers relay the report (missed.go). Both ends transfer leadership of their groups to a
 // broker that all brokers can reach. This happens before the ends consider each other down, so their
 // clients' unacked deliveries are not requeued. An in-memory queue can't move to another broker, so
-// clients at the other end can reach it again only when the link is back.
+// clients at the other end of the cut link can reach that queue again only when the link is back.
 //
 // # How does a replaced broker get its data?
 //

@@ -30,7 +30,7 @@ type election struct {
 	// wakeIn schedules a round of the loop; a later call replaces an earlier one.
 	wakeIn func(time.Duration) bool
 
-	// The fields "actions", "mirrors" and "named" are reusable buffers.
+	// The next three slices are reusable buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
 	named   []elect.Mirror
@@ -38,21 +38,21 @@ type election struct {
 	leader string
 	term   uint64
 
-	// voters is the list last passed to the elector. The field "changes" is raft's count of membership
-	// changes at that time. The field "proposed" is the last change that this broker proposed.
+	// voters is the list of voters last passed to the elector. Below it are raft's count of membership
+	// changes at that time, and the last membership change that this broker proposed.
 	voters   []string
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
-	// The field "told" is the version of members and layout last passed to the elector. stableAt is
-	// the last version that needed no membership change.
+	// The first field is the version of the members and the layout that was last passed to the
+	// elector. stableAt is the latest version that needed no membership change.
 	told, stableAt membershipVersion
 	// votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop last became quiescent. The field "behind" counts the ticks for
-	// which this copy has lagged behind a quiescent leader.
+	// quiescentAt is when the loop last became quiescent. The counter below it is the number of
+	// ticks for which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
@@ -137,8 +137,8 @@ func (e *election) AfterRound(ticked bool) {
 	}
 }
 
-// reportState passes raft's state to the elector. It also tells the beater whether this broker
-// leads, and tells the gateway about a new remote leader.
+// reportState passes raft's state to the elector. It also tells the beater (which sends heartbeats)
+// whether this broker leads, and tells the gateway about a new remote leader.
 func (e *election) reportState(now time.Time) {
 	s := e.node.Status()
 	leader := e.cluster.Layout.Name(s.Leader)

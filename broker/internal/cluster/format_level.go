@@ -2,7 +2,7 @@ package cluster
 
 import "github.com/mirrormq/mirrormq/internal/topology"
 
-// announce notes the highest format level that a broker reads, and how many queue groups it has.
+// announce records the highest format level that a broker can read, and its number of queue groups.
 func (p *peers) announce(name string, level uint64, groups int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -12,7 +12,7 @@ func (p *peers) announce(name string, level uint64, groups int) {
 }
 
 // mostGroups returns the highest number of queue groups at any trusted broker. The numbers can
-// differ because each broker follows its own flags until the topology has members.
+// differ because each broker follows its own flags until the topology has a member list.
 func (p *peers) mostGroups() (groups int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

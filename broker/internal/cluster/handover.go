@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// handoverTimeout is how long a planned stop waits for the next leaders.
+	// handoverTimeout is how long a planned stop waits for other brokers to take over as leaders.
 	handoverTimeout = 2 * time.Second
 	handoverPoll    = 5 * time.Millisecond
 )

@@ -62,8 +62,8 @@ func (c *Cluster) shareIncarnations(to string) {
 }
 
 // receiveIncarnation handles one broker's report of another broker's incarnation. The report is used
-// only if no incarnation is known here. It is ignored if it is about a broker that joined after the
-// cluster was created, because the member list records the incarnations of such brokers.
+// only if this broker knows no incarnation for that name. Reports about brokers that joined after the
+// cluster was created are ignored, because the member list records their incarnations.
 func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 	if name == c.Layout.self || !slices.Contains(c.Layout.Names(), name) || c.Layout.joinedIncarnation(name) != 0 {
 		return
@@ -74,6 +74,6 @@ func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 		c.Spawn(c.peers.save)
 	case known != incarnation && !IsReplacement(known) && !IsReplacement(incarnation):
 		c.Logger.Error("two brokers disagree on a third broker's incarnation: one of them first met it after it lost its data",
-			"broker", name, "known as", known, "to the other", incarnation, "other", from)
+			"broker", name, "incarnation known here", known, "reported incarnation", incarnation, "reported by", from)
 	}
 }

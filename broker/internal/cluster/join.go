@@ -14,15 +14,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// joinedBits mark the raft id of a broker that joined. Initial and replacement ids never have them.
+// joinedBits are set in the raft id of a broker that joined an existing cluster. Initial and
+// replacement ids never have both bits set.
 const joinedBits = 0b11 << 62
 
 // ErrNameTaken is returned when the name of a joining broker belongs to a member that has a
 // different data directory.
 var ErrNameTaken = errors.New("the cluster has a broker of that name, with other data")
 
-// Join returns the members with a joining broker added, or nil if that broker is already a member.
-// The argument "identity" identifies the broker's data directory.
+// Join returns the member list with a joining broker added, or nil if that broker is already a member.
+// The last argument is the id of the broker's data directory.
 func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	id := joinedBits | identity&identityMask
 	taken := make(map[uint64]bool)
@@ -54,8 +55,9 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 	return next, nil
 }
 
-// JoinAs stores the members received from a cluster, so that this broker starts as one of them. If
-// the member with this name had a different data directory, this broker starts as its replacement.
+// JoinAs stores the member list received from a cluster, so that this broker starts as a member. If
+// the member with this name had a different data directory, this broker starts as that member's
+// replacement.
 func JoinAs(data, name string, members *topology.Members, identity uint64) error {
 	m := NewLayout(LayoutConfig{Self: name}, members, identity)
 	own := members.Member(m.number)
@@ -97,7 +99,7 @@ func (c *Cluster) Parting() bool {
 	return len(c.disconnecting) > 0 || !c.IsMember()
 }
 
-// SetMembers switches to a new version of the members. It connects to brokers that joined and
+// SetMembers switches to a new version of the member list. It connects to brokers that joined and
 // starts disconnecting from removed ones. It must not be called concurrently.
 func (c *Cluster) SetMembers(m *topology.Members) {
 	c.changingPeers.Lock()
@@ -128,7 +130,7 @@ func (c *Cluster) connectPeer(m *topology.Members, b *topology.Member) {
 		return
 	}
 	latest := b
-	if known := c.Layout.Members(); known.Version > m.Version { // At startup, older versions are replayed.
+	if known := c.Layout.Members(); known.Version > m.Version { // At startup, the log replays older member lists.
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
 	if err := c.backbone().AddPeer(b.Name, backboneSlot(m, b), c.addressOf(latest)); err != nil {
@@ -185,7 +187,7 @@ func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Membe
 	return next, true
 }
 
-// member returns the current members and the broker with the given name. The second result is nil if
+// member returns the current member list and the broker with the given name. The second result is nil if
 // there is no such broker.
 func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	v := c.Layout.at.Load()

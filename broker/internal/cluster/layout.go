@@ -18,7 +18,7 @@ const (
 	defaultGroups = 3
 	// defaultCopies lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
 	defaultCopies = 3
-	// MaxGroups is how many queue groups there can be.
+	// MaxGroups is the maximum number of queue groups.
 	MaxGroups = 256
 )
 
@@ -65,8 +65,8 @@ type Layout struct {
 // view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// names is ordered by broker number. The map "number" maps a broker's name to its number. byNumber
-	// maps a number to a one-element list with the name.
+	// The slice lists the brokers' names, ordered by broker number. The first map gives the number for
+	// a name. byNumber maps a number to a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
@@ -82,7 +82,8 @@ const (
 	identityMask    = 1<<replacementSlot - 1
 	// slots is the maximum number of brokers in a cluster at one time.
 	slots = 64
-	// joinedNumber is the bit offset of a joined broker's number in the ids from UniqueID.
+	// joinedNumber is the bit offset of the broker's number in the ids that UniqueID returns on a
+	// broker that joined an existing cluster.
 	joinedNumber = 40
 )
 
@@ -106,7 +107,7 @@ func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layo
 	return m
 }
 
-// Update switches to members if their version is newer. It must not be called concurrently.
+// Update switches to the given member list if its version is newer. It must not be called concurrently.
 func (m *Layout) Update(members *topology.Members) {
 	if members.Version > m.Members().Version {
 		m.at.Store(newView(m.renamed(members)))
@@ -258,7 +259,7 @@ func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 // joins reports whether a broker is still joining.
 func (m *Layout) joins(name string) bool { return m.stateOf(name) == topology.Joining }
 
-// drains reports whether a broker is draining: giving its copies and leadership to others.
+// drains reports whether a broker is draining, that is, giving its copies and leadership to others.
 func (m *Layout) drains(name string) bool {
 	return m.stateOf(name) == topology.Draining
 }
@@ -298,7 +299,7 @@ func (m *Layout) UniqueID(n uint64) uint64 {
 	if m.number > founders {
 		return m.number<<joinedNumber | n
 	}
-	return n*founders + m.number - 1 // Must not collide with the ids of release 0.2.0.
+	return n*founders + m.number - 1 // Must not collide with the ids that version 0.2.0 generates.
 }
 
 // VolatileGroup is the group of a broker's in-memory queues.
@@ -309,7 +310,7 @@ func (m *Layout) VolatileGroup(name string) entry.GroupID {
 	return VolatileGroup(m.at.Load().numberOf(name))
 }
 
-// numberOf returns a broker's number. For a removed broker it returns the last number it had.
+// numberOf returns a broker's number. For a removed broker, it returns that broker's last number.
 func (v *view) numberOf(name string) uint64 {
 	if number := v.number[name]; number > 0 {
 		return number

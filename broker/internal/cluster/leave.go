@@ -39,8 +39,8 @@ func wasRemoved(m *topology.Members, name string) bool {
 	return last >= 0 && m.Brokers[last].State == topology.Removed
 }
 
-// Drain returns the members with the named broker marked as draining, or nil if nothing changes. If
-// the argument "leaves" is true, the broker is removed once it is drained.
+// Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
+// If the last argument is true, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		others := 0
@@ -60,7 +60,8 @@ func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, er
 	})
 }
 
-// Undrain returns the members with the named broker active again, or nil if it is not draining.
+// Undrain returns the member list with the named broker active again, or nil if that broker is not
+// draining.
 func Undrain(m *topology.Members, name string) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		if b.State == topology.Draining {
@@ -87,8 +88,8 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 	return next, nil
 }
 
-// Resize returns the members with new numbers of copies and queue groups, or nil if nothing
-// changes. An argument of 0 keeps the current number. WithGroups describes the argument "up".
+// Resize returns the member list with new numbers of copies and queue groups, or nil if nothing
+// changes. An argument of 0 keeps the current number. See WithGroups for the parameter named "up".
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {
@@ -110,7 +111,7 @@ func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool
 	return next.NextVersion(), nil
 }
 
-// checkGroups validates a change in the number of queue groups. If groups is 0, the number stays.
+// checkGroups validates a change in the number of queue groups. A new number of 0 means no change.
 func checkGroups(have, groups int) error {
 	if groups != 0 && (groups < have || groups > MaxGroups) {
 		return fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)

@@ -79,7 +79,7 @@ func (l *link) drain(b Backbone, to string) bool {
 	return true
 }
 
-// clear drops the queue of a broken link. The gateways on both sides will resume.
+// clear drops the queue of a broken link. The gateways on both sides will resume their sessions.
 func (l *link) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// stateFile, in the data directory, stores the topology's latest members, from format level 1 on. A
-// broker needs them before it can read its groups.
+// stateFile, in the data directory, stores the topology's latest member list, from format level 1
+// on. A broker needs that list before it can read its groups.
 const stateFile = "members.json"
 
 func readMembers(data string) (*topology.Members, error) {
@@ -43,7 +43,7 @@ func writeMembers(data string, m *topology.Members) error {
 	return writeDurably(filepath.Join(data, stateFile), encodeMembers(m))
 }
 
-// encodeMembers returns nil for members from before format level 1, which have no version.
+// encodeMembers returns nil for a member list from before format level 1, which has no version.
 func encodeMembers(m *topology.Members) []byte {
 	if m.Version == 0 {
 		return nil
@@ -82,9 +82,9 @@ func isAlone(m *topology.Members) bool {
 }
 
 // Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data
-// directory determines the names and supplies the addresses that the map "asked" lacks. If that map
+// directory determines the names and supplies the addresses that the given map lacks. If that map
 // and the directory have only this broker in common, the directory belongs to another cluster and
-// OpenLayout will refuse it. The argument "joins" is true if this broker has joined or is about to
+// OpenLayout will refuse it. The boolean argument is true if this broker has joined or is about to
 // join. In that case the map lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
@@ -133,12 +133,12 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 	return peers, nil
 }
 
-// MembersKeeper keeps the members in a data directory.
+// MembersKeeper stores the cluster's member list in a data directory.
 type MembersKeeper struct {
 	data string
 
 	mu   sync.Mutex
-	kept uint64 // the version of the stored members
+	kept uint64 // the version of the stored member list
 }
 
 // NewMembersKeeper returns the keeper of the directory that a layout was read from.

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// beat tells all brokers which groups this broker leads. If all those groups are quiescent, the
-// backbone's periodic hello messages carry the beat instead.
+// beat broadcasts a heartbeat that lists the groups that this broker leads. If all those groups are
+// quiescent, the backbone's periodic hello messages carry the heartbeat instead.
 func (c *Cluster) beat() {
 	if c.beater.Quiescent() {
 		return
@@ -51,7 +51,7 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 			c.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			c.receiveMissed(now, from, m)
 			if m.Kind == elect.Elected && m.Promotion != nil && c.observeLeader(from, m.Group, m.Term) {
-				p := *m.Promotion // Copy it: the loop uses the original.
+				p := *m.Promotion // Copy the promotion, because the group's loop uses the original.
 				p.When = now
 				c.promoted(p)
 			}
@@ -176,7 +176,7 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func())
 }
 
 // sendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
-// The gateway must then resume its session. sendRefusals asks for that once the link works again.
+// The gateway must then resume its session. sendRefusals asks it to do so once the link works again.
 func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	if c.SendTo(to, gateway.ToGateway, m) {
 		return true

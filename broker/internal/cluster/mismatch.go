@@ -18,12 +18,12 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 	if copies == 0 || copies == own.Copies() && groups == own.Groups() || own.Members().Version > 0 {
 		return // From format level 1 on (Version > 0), the topology decides both numbers.
 	}
-	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, this one %d in %d: give all brokers the same --copies and --groups",
+	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, but this broker has %d copies in %d groups: give all brokers the same --copies and --groups",
 		name, copies, groups, own.Copies(), own.Groups())
 	if !c.firstMismatch(name) {
 		return
 	}
-	c.Logger.Error("brokers differ", "err", err)
+	c.Logger.Error("another broker has different numbers of copies or groups", "err", err)
 	if copies != own.Copies() && !c.Broker.Ready() {
 		c.Spawn(func() {
 			_ = base.Sleep(c.Context, mismatchDelay)
@@ -32,8 +32,8 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 	}
 }
 
-// checkRelease recognizes a broker of release 0.1.0, which announces neither a format level nor a
-// phase. If this broker is starting and the cluster is still at level 0, this broker stops with an
+// checkRelease detects a broker that runs version 0.1.0, which announces neither a format level nor
+// a phase. If this broker is starting and the cluster is still at level 0, this broker stops with an
 // error, because it would write entries that the old broker can't read.
 func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
 	if level > 0 || phase != PhaseUnknown || !c.firstMismatch(name) {
@@ -41,7 +41,7 @@ func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
 	}
 	err := fmt.Errorf("broker %s runs release 0.1.0, which can't work beside this one: upgrade all brokers to 0.2.0 first, or stop all and start them with this release", name)
 	if c.Broker.Ready() || c.Layout.Members().Version > 0 {
-		c.Logger.Error("brokers differ", "err", err)
+		c.Logger.Error("another broker runs an incompatible release", "err", err)
 	} else {
 		c.Broker.Fail(err)
 	}

@@ -20,11 +20,11 @@ import (
 // only one direction is as useless as a cut link.
 
 const (
-	// missAfter is how long a broker must be silent to be missed. It is short enough that leadership
-	// is transferred before the broker counts as down (backbone.Config.Silence) and its clients' unacked
-	// deliveries are requeued.
+	// missAfter is how long a broker must be silent to be missed. The time is short enough that
+	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
+	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// meetTime is how long a newly started broker may take to connect to all other brokers. They retry
+	// meetTime is how long a newly started broker may take to connect to all other brokers, which retry
 	// about once a second. During this time, a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
 	// missedLifetime is how long a report stays valid. Brokers repeat reports with each beat.
@@ -32,9 +32,9 @@ const (
 	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
 	pauseThreshold = 5 * elect.BeatInterval
-	// For the time busyFor after a pause, this broker misses only brokers that are down, not brokers
-	// that are merely silent.
-	// Short silences are normal on a busy machine, and changing leaders would only add delay.
+	// busyFor is how long the machine counts as busy after a pause. During that time, this broker
+	// misses only brokers that are down, not brokers that are merely silent. Short silences are normal
+	// on a busy machine, and changing leaders would only add delay.
 	busyFor = 10 * time.Second
 )
 
@@ -43,8 +43,8 @@ type cutLink struct{ by, name string }
 
 // missed holds the brokers' reports of cut links.
 type missed struct {
-	// ticked is the time of the last Tick. This process has run without a pause since the time in
-	// the field "awake".
+	// The first field is the time of the last Tick. The second is the time since which this process
+	// has run without a pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
 
@@ -115,7 +115,7 @@ func (c *Cluster) isEstablished(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
-	peer := c.peers.get(name) // Just after a local pause, an unreachable broker is not missed yet.
+	peer := c.peers.get(name) // Check the state too: just after a local pause, no broker counts as missed.
 	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
 }
 
@@ -203,7 +203,7 @@ func (c *Cluster) Missed() map[string]int {
 	return c.missed.mu.counts
 }
 
-// Lives reports whether another broker is alive: it is reachable, or others relay its reports.
+// Lives reports whether another broker is alive: it is reachable, or other brokers relay its reports.
 func (c *Cluster) Lives(name string) bool {
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()

@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Needed returns the raft ids of the members that must keep running for a group that this broker
-// leads. Draining brokers don't count as up to date, because an operator may stop them at any
-// moment. Needed is called on the group's loop.
+// Needed returns the raft ids of the members that must keep running so that this group stays
+// available. This broker leads the group. Draining brokers don't count as up to date, because an
+// operator may stop them at any moment. Needed is called on the group's loop.
 func (e *election) Needed() []uint64 {
 	last, layout := e.node.Status().Last.Index, e.cluster.Layout
 	upToDate := []uint64{layout.id}
@@ -22,7 +22,7 @@ func (e *election) Needed() []uint64 {
 }
 
 // hasNearlyAll reports whether a mirror is reachable and at most maxLearnerLag entries behind the
-// index "last".
+// given index.
 func hasNearlyAll(m replicate.Mirror, last uint64) bool {
 	return m.Heard && !m.NeedsSnapshot && m.Match+maxLearnerLag >= last
 }

@@ -19,10 +19,10 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 		c.welcome(name)
 	case known == 0:
 		// This broker has lost its own data. Only the topology knows whether the peer was admitted.
-		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker learns the members", "broker", name)
+		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	default:
 		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
-			"broker", name, "was", known, "is", incarnation, "to let it in", "mirrormq replace "+name)
+			"broker", name, "old incarnation", known, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name)
 	}
 }
 
@@ -89,8 +89,8 @@ func (c *Cluster) PeerDown(name string) {
 const linksBreakWithin = time.Second
 
 // allLinksBroke reports whether every link to another broker was down within the last
-// linksBreakWithin. For a broker in a virtual machine, this is the only sign that the machine was
-// paused.
+// linksBreakWithin. For a broker in a virtual machine that was paused and resumed, this is the only
+// sign of the pause.
 func (c *Cluster) allLinksBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
 		return time.Since(c.peers.get(name).since) > linksBreakWithin

@@ -28,14 +28,14 @@ type peer struct {
 	state peerState
 	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// joined is true if the peer's raft messages show that it joined with its current data, while the
-	// local members still list an earlier broker of that name.
+	// The flag below is true if the peer's raft messages show that it joined with its current data,
+	// while the local member list still has an earlier broker of that name.
 	joined bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
-	// notified is when the peer was last sent MsgWiped.
+	// The time below is when MsgWiped was last sent to the peer.
 	notified time.Time
-	// level is the highest format level that the peer reads, as announced since it connected.
+	// level is the highest format level that the peer can read, as announced on its current connection.
 	level uint64
 	// groups is the number of queue groups that the peer last announced.
 	groups int
@@ -50,8 +50,8 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// The mutex "saving" is held while the file at path is written. The field "saved" holds the
-	// file's content.
+	// The first mutex is held while the incarnations are written to their file. The map below holds
+	// the content of that file.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -145,8 +145,8 @@ func (p *peers) hearsJoined(name string, id uint64) bool {
 	return true
 }
 
-// joinedAs returns the peer that joined with the given raft id and is not yet listed in the
-// members, or "".
+// joinedAs returns the peer that joined with the given raft id and is not yet in the member list,
+// or "" if there is no such peer.
 func (p *peers) joinedAs(id uint64) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,8 +173,8 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// names returns the members for which match returns true, ordered by broker number. The argument
-// "self" of match is true for this broker.
+// names returns the members for which match returns true, ordered by broker number. The second
+// argument of match is true for this broker.
 func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

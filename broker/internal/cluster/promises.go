@@ -9,8 +9,8 @@ import (
 )
 
 // promisesFile, in the data directory, stores the last log position of each copy that this broker
-// has dropped, by group. These positions are promises: the broker has acked the entries up to them,
-// and it uses the same raft id if it gets a copy of the group again.
+// has dropped, by group. These positions are promises: the broker has acked the entries up to them.
+// The acks still count, because the broker uses the same raft id if it gets a copy of the group again.
 const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil Promises is empty; the zero value works in

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 )
 
-// promoted records a promotion and logs it.
+// promoted records and logs a promotion, which is the election of a new leader for a group.
 func (c *Cluster) promoted(p elect.Promotion) {
 	c.mu.Lock()
 	c.mu.promotions.Add(p)
@@ -32,7 +32,7 @@ func (c *Cluster) Promotions() (last []elect.Promotion, total, unclean uint64) {
 	return c.mu.promotions.Promotions(), total, unclean
 }
 
-// formatStandings prints the positions that were compared, best first.
+// formatStandings formats the log positions that were compared in an election, best first.
 func formatStandings(list []elect.MirrorPosition) string {
 	var b strings.Builder
 	for i, s := range list {

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// This file has the election's part in quiescing a group. Packages raftgroup and elect explain the
-// design.
+// This file has the election's part in quiescing a group, that is, in stopping the ticks of an idle
+// group. Packages raftgroup and elect explain the design.
 
 const (
 	// lateAnswers is how long a leader still expects answers to earlier messages after its group

@@ -16,7 +16,7 @@ import (
 type raftTransport struct {
 	cluster *Cluster
 	group   entry.GroupID
-	// The fields "head", "names" and "envelopes" are buffers that Send reuses.
+	// The next three slices are buffers that Send reuses.
 	head      []byte
 	names     []string
 	envelopes []replicate.Envelope
@@ -26,8 +26,8 @@ func (c *Cluster) NewRaftTransport(g entry.GroupID) replicate.Transport {
 	return &raftTransport{cluster: c, group: g}
 }
 
-// Send implements replicate.Transport. An append that several mirrors need is encoded and
-// published once.
+// Send implements replicate.Transport. If several mirrors need the same append message, it is
+// encoded and handed to the backbone only once.
 func (t *raftTransport) Send(messages []*raftpb.Message) {
 	t.envelopes = replicate.Coalesce(t.envelopes[:0], messages)
 	for _, e := range t.envelopes {

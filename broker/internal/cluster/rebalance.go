@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// WithGroups returns the members extended to the given number of queue groups, or nil if there are
-// enough groups. A new group goes to the brokers with the fewest copies; of these, the broker that
+// WithGroups returns the member list extended to the given number of queue groups, or nil if there
+// are enough groups. A new group goes to the brokers with the fewest copies; of these, the broker that
 // leads the fewest groups is the preferred leader. The group's log begins with the current raft ids
-// of its brokers. The function "up" reports whether a broker is reachable. Unreachable brokers get
-// a copy only as a last resort.
+// of its brokers. The callback reports whether a broker is reachable. Unreachable brokers get a copy
+// only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -68,9 +68,9 @@ func sharesOf(m *topology.Members) (all []*share) {
 	return all
 }
 
-// Rebalance returns the members after the next step toward an even spread of queue groups over the
-// active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// function "up" reports whether a broker is reachable; an unreachable broker gets no new copy.
+// Rebalance returns the member list after the next step toward an even spread of queue groups over
+// the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
+// first callback reports whether a broker is reachable; an unreachable broker gets no new copy.
 //
 // A group is rebalanced for these reasons, in order of priority:
 //   - One of its brokers is draining. However, that broker keeps its copy if it will stay in the
@@ -128,8 +128,8 @@ func shouldReverse(m *topology.Members, p topology.Placement, lost func(number u
 	})
 }
 
-// PredictBalanced returns the members as they will be after rebalancing, counting joining brokers as active.
-// It also returns the number of steps that remain, including any in progress.
+// PredictBalanced returns the member list as it will be after rebalancing, counting joining brokers
+// as active. It also returns the number of steps that remain, including any in progress.
 func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
 	next := m.NextVersion()
 	for i := range next.Brokers {
@@ -213,8 +213,8 @@ func isMajority(brokers []uint64, up func(uint64) bool) bool {
 	return 2*there > len(brokers)
 }
 
-// removeDrained marks one leaving broker as removed, once it holds no queue group. It returns the new
-// members, or nil if no broker can be removed.
+// removeDrained marks one leaving broker as removed, once that broker holds no queue group. It
+// returns the new member list, or nil if no broker can be removed.
 func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
@@ -270,7 +270,7 @@ func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
 }
 
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
-// returns the new members, or nil if no such change helps. No copy is moved.
+// returns the new member list, or nil if no such change helps. No copy is moved.
 func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

@@ -29,8 +29,9 @@ var ErrDataLost = errors.New("broker: this broker has lost its data, and restart
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
 // broker is trusted, is a replacement, or joined under a former member's name. The last two kinds
-// need not be trusted, because their raft ids are new. Their messages must also be accepted because
-// such a broker may already lead the topology before a peer that was down learns of its membership.
+// need not be trusted, because their raft ids are new. Refusing their messages would also do harm:
+// such a broker may already lead the topology, while this broker was down and has not yet learned
+// that the other broker is a member.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
@@ -67,10 +68,10 @@ func (p *peers) toNotify() map[string]uint64 {
 }
 
 // receiveWiped handles MsgWiped: the sender knows this broker by another incarnation. The message
-// carries the members or, before format level 1, the numbers of copies and groups.
+// carries the member list or, before format level 1, the numbers of copies and groups.
 //
-// If the local log is empty, this broker stops and becomes a replacement at its next start.
-// Otherwise only an operator may discard the data. A broker that joined with its current data
+// If the local log is empty, this broker stops and becomes a replacement at its next start. If the
+// log has entries, only an operator may discard the data. A broker that joined with its current data
 // ignores the message: the sender has not yet learned that the earlier broker of this name was
 // removed.
 func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
@@ -81,7 +82,7 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 	for id := range c.Layout.Groups() + 1 {
 		if _, last, _ := c.Log.Bounds(entry.GroupID(id)); last.Index > 0 {
 			c.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
-				"known to", from, "data", c.Data)
+				"reported by", from, "data", c.Data)
 			return
 		}
 	}
@@ -93,7 +94,7 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 		c.Broker.Fail(err)
 		return
 	}
-	c.Logger.Warn("this broker has lost its data", "known to", from)
+	c.Logger.Warn("this broker has lost its data", "reported by", from)
 	c.Broker.Fail(ErrDataLost)
 }
 
@@ -102,13 +103,13 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 func (c *Cluster) WarnIfNotMember() {
 	if c.Layout.replaced && !c.elections.Get(entry.Topology).node.Members().Has(c.Layout.id) {
 		c.Logger.Warn("this broker has lost its data, and waits until it is let in as a new member",
-			"by", "mirrormq replace "+c.Layout.self+" --api URL of another broker")
+			"command", "mirrormq replace "+c.Layout.self+" --api URL of another broker")
 	}
 }
 
 // Replace tells all living brokers to accept a replacement for the named broker.
 func (c *Cluster) Replace(name string, replacement uint64) {
-	c.Logger.Warn("replacing a broker that has lost its data", "broker", name, "by", replacement)
+	c.Logger.Warn("replacing a broker that has lost its data", "broker", name, "replacement id", replacement)
 	for _, other := range c.Living() {
 		if other == c.Layout.self {
 			c.peers.replace(name, replacement)
@@ -167,8 +168,8 @@ func (c *Cluster) AwaitVote(ctx context.Context) error {
 	return c.AwaitMembers(ctx, c.Layout.self, func(m replicate.Members) bool { return slices.Contains(m.Voters, c.Layout.id) })
 }
 
-// AwaitMembers waits until the function "wanted" returns true for every group that has a copy on
-// both this broker and the named broker.
+// AwaitMembers waits until the callback returns true for every group that has a copy on both this
+// broker and the named broker.
 func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(replicate.Members) bool) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()

@@ -29,13 +29,13 @@ type statuses struct {
 		sync.Mutex
 		addresses map[string][]string                // URLs, by broker
 		alarms    map[string]string                  // reasons, by broker; "" for none
-		uses      map[string]map[uint64]topology.Use // by broker and number of the vhost or user
+		uses      map[string]map[uint64]topology.Use // by broker, then by hash of the vhost or user
 		announced time.Time                          // time of this broker's last periodic announcement
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// The mutex "blocking" is held during calls of OnAlarm. The field "blocked" is the reason that
-	// was passed in the last call.
+	// The mutex below is held during calls of OnAlarm. The string is the reason that was passed in the
+	// last call.
 	blocking sync.Mutex
 	blocked  string
 }
@@ -112,7 +112,7 @@ func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
 	if c.statuses.setAlarm(from, alarm) == alarm {
 		return
 	}
-	c.Logger.Warn("another broker's alarm", "broker", from, "reason", alarm, "publishers are blocked", alarm != "")
+	c.Logger.Warn("another broker's alarm has changed", "broker", from, "reason", alarm, "publishers are blocked", alarm != "")
 	c.ApplyAlarms()
 }
 

@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrLost stops a broker whose cluster lost its majority and was recovered from another broker.
+// ErrLost stops a broker whose cluster lost its majority and was recovered from another broker's data.
 var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and was recovered from another broker: the data here were left out and are unchanged")
 
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If name is "", it tries to infer the
-// broker's name from the data directory. OpenLayout describes the arguments "identity" and "logged".
+// broker's name from the data directory. OpenLayout describes the last two arguments.
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -67,9 +67,8 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 	return m, nil
 }
 
-// Survivor returns the members of a new cluster founded on this broker's data. All other brokers
-// are marked as lost. The argument "address" is this broker's backbone address; "" keeps the
-// previous address.
+// Survivor returns the member list of a new cluster founded on this broker's data. All other brokers
+// are marked as lost. The argument is this broker's backbone address; "" keeps the previous address.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
 	next := known.NextVersion()
@@ -105,7 +104,7 @@ const recoveryFile = "recovering"
 
 var errRecovering = errors.New("mirrormq recover was interrupted: do it again before this broker starts")
 
-// KeepSurvivor persists the members, which makes the broker part of the new cluster. The broker
+// KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
 // can't start until EndRecovery is called.
 func KeepSurvivor(data string, m *topology.Members) error {
 	const why = "The data are being changed by mirrormq recover.\n"
@@ -115,7 +114,7 @@ func KeepSurvivor(data string, m *topology.Members) error {
 	return writeMembers(data, m)
 }
 
-// EndRecovery allows a survivor to start. Call it once the log matches the new members.
+// EndRecovery allows the surviving broker to start. Call it once the log matches the new member list.
 func EndRecovery(data string) error {
 	if err := os.Remove(filepath.Join(data, recoveryFile)); err != nil {
 		return err

@@ -21,7 +21,8 @@ func numberOf(of topology.LimitOf) uint64 {
 	return h.Sum64()
 }
 
-// usesHere returns three numbers for each vhost and user: its hash, connections and channels.
+// usesHere returns three numbers for each vhost and user: its hash, and its counts of connections
+// and channels on this broker.
 func (c *Cluster) usesHere() (numbers []uint64) {
 	for of, use := range c.Broker.Use() {
 		if use != (topology.Use{}) {

@@ -12,7 +12,7 @@ import (
 type backlog struct {
 	jobs []*Job
 	next int // the worker has handled jobs[:next]
-	// queued is true while the backlog is runnable or blocked, or while the worker handles jobs[next].
+	// The flag is true while the backlog is runnable or blocked, or while the worker handles jobs[next].
 	queued bool
 }
 
@@ -60,8 +60,8 @@ func (w *Worker) enqueue(j *Job) {
 	}
 }
 
-// next waits for a job that is not blocked, and returns it. Once the worker has stopped, the calls
-// return the remaining jobs one by one, even blocked ones, and then nil.
+// The next method waits for a job that is not blocked, and returns it. Once the worker has stopped,
+// further calls return the remaining jobs one by one, even blocked ones, and then nil.
 func (w *Worker) next() (j *Job, stopped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,7 +102,8 @@ func (w *Worker) handled(j *Job) {
 	w.closeOne(j)
 }
 
-// closeOne decrements j.open, and calls Done for the finished jobs at the front of the backlog.
+// closeOne ends one of a job's pending steps, which j.open counts. It then calls Done for the
+// finished jobs at the front of the backlog.
 func (w *Worker) closeOne(j *Job) {
 	w.mu.Lock()
 	j.open--

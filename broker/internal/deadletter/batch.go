@@ -13,8 +13,8 @@ import (
 const batchBytes = 4 << 20
 
 // batch is a set of dead messages that are read together. Reading a message reads its whole log
-// entry. So messages that did not die in log order are still read in log order, and are buffered
-// until it is their turn.
+// entry, so the batch reads the messages in log order, even if they died in another order. It
+// buffers each message until the messages that died earlier have been handled.
 type batch struct {
 	bodies   bodyReader
 	group    entry.GroupID
@@ -58,8 +58,8 @@ func (b *batch) content() (entry.Content, error) {
 
 func byEntry(a, b Message) int { return cmp.Compare(a.Ref.Index, b.Ref.Index) }
 
-// readAhead buffers the current message and all later ones. It stops at the first error. The method
-// "content" reports that error when it retries the read.
+// readAhead buffers the current message and all later ones. It stops at the first error.
+// batch.content later retries the failed read and reports the error.
 func (b *batch) readAhead() {
 	order := make([]int, len(b.messages)-b.at)
 	for i := range order {
@@ -79,8 +79,9 @@ func (b *batch) readAhead() {
 	}
 }
 
-// enters reports whether the batch may submit to a group. It may if the group's window has room, or
-// had room for an earlier message of the batch. REQUIRES: Worker.mu held.
+// enters reports whether the batch may submit to a group. It may if the group's window (its limit of
+// dead letters in flight) has room, or had room for an earlier message of the batch.
+// REQUIRES: Worker.mu held.
 func (b *batch) enters(g *groupWindow) bool {
 	if slices.Contains(b.entered, g) {
 		return true

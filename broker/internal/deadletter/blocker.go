@@ -83,7 +83,7 @@ func (w *Worker) admit() *backlog {
 	return nil
 }
 
-// The method "submitted" adds a submission to a group's window. The method "completed" removes it.
+// Worker.submitted adds a submission to a group's window. Worker.completed removes the submission.
 func (w *Worker) submitted(to entry.GroupID, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -29,14 +29,14 @@ func ReasonOf(why queue.Cause) Reason {
 // death is one entry of x-death.
 type death struct {
 	queue    string // the queue in which the message died
-	exchange string // the exchange to which the message was published; "key" is its routing key
+	exchange string // the exchange to which the message was published; the routing key follows
 	key      string
 	reason   Reason
 	at       time.Time
 }
 
-// applyTo turns a message's properties into its dead letter's properties. rekeyed is true if the
-// queue sets a new routing key; CC and BCC are then removed along with the old key.
+// applyTo turns a message's properties into its dead letter's properties. The last argument is true
+// if the queue sets a new routing key; CC and BCC are then removed along with the old key.
 //
 // As in RabbitMQ, the expiration moves into x-death, so that the dead letter does not expire in its
 // new queue.
@@ -53,7 +53,7 @@ func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 	}
 }
 
-// record enters the death into the headers. x-death has one table for each pair of queue and
+// record adds the death to the headers. x-death has one table for each pair of queue and
 // reason, and the table of the latest death comes first. Each table counts the deaths of its pair.
 // Its other fields describe the first of those deaths.
 //
@@ -149,7 +149,7 @@ func moreKeys(headers amqp.Table, name string) []string {
 }
 
 // routingKeys returns all keys by which a message is routed. A message has BCC among its headers
-// only if release 0.1.0 stored the message.
+// only if a broker of version 0.1.0 stored the message.
 func routingKeys(key string, headers amqp.Table, bcc entry.Keys) []string {
 	return slices.Concat([]string{key}, moreKeys(headers, queueargs.CC), moreKeys(headers, queueargs.BCC), bcc.Strings())
 }

@@ -23,8 +23,8 @@ type Job struct {
 
 	cancelled atomic.Bool
 
-	// The field "record" is the queue's record in the topology, and "rest" lists the messages that are
-	// not yet submitted. The worker's goroutine owns both fields.
+	// The next two fields are the queue's record in the topology, and the messages that are not yet
+	// submitted. The worker's goroutine owns both fields.
 	record *topology.Queue
 	rest   []entry.Range
 

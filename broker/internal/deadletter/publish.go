@@ -33,7 +33,7 @@ type groupOps struct {
 	queues  []entry.QueueID // the current message's target queues in this group
 }
 
-// The method "to" returns the ops for a group, or nil if this broker has no gateway to the group.
+// deadLetters.to returns the ops for a group, or nil if this broker has no gateway to the group.
 func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	if g == nil {
 		return nil
@@ -87,7 +87,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 		return &w.mu.staleTopology, nil
 	}
 	// When a target queue is relocated, its new group takes over the record of the dead letters that
-	// the queue has received. That record would lack this dead letter.
+	// the queue has received. A dead letter that is submitted now would be missing from that record.
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
 		return &w.mu.relocatingTarget, nil
 	}

@@ -34,7 +34,7 @@ type Worker struct {
 		stopped    bool
 		handles    uint64                     // incremented whenever all routed dead letters have been submitted
 		handling   bool                       // some dead letters may be routed but not yet submitted
-		lastNumber uint64                     // number of the job that was taken last
+		lastNumber uint64                     // number of the job that Take received most recently
 		backlogs   map[entry.QueueID]*backlog // one for each queue with unfinished jobs
 		runnable   []*backlog                 // backlogs whose next job is not blocked
 		windows    []*groupWindow
@@ -217,7 +217,7 @@ func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
 		return nil
 	}
 	// If the group still has the queue, either the local topology is behind, or the queue is being
-	// deleted and its group waits for this job.
+	// deleted and its group is waiting for this job to finish.
 	if j.Source.HasQueue(ctx, j.Queue) {
 		return &w.mu.staleTopology
 	}

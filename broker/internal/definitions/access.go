@@ -24,7 +24,7 @@ func (p *plan) planUsers(d *File) error {
 	err := each(d.Users, func(u User, at Position) string {
 		wanted := &u.User
 		existing := p.users[u.Name]
-		// The default guest's password is only a default, so it may be replaced.
+		// The guest user's password may be replaced as long as it is still the default password.
 		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && existing.SameHash(p.defaults.User(topology.Guest))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
@@ -63,7 +63,8 @@ func (p *plan) planUsers(d *File) error {
 	return nil
 }
 
-// ofUser returns a problem if the user or the vhost in the position is unknown, and otherwise "".
+// ofUser describes the problem if the user or the vhost in the position is unknown. It returns "" if
+// both are known.
 func (p *plan) ofUser(at Position) string {
 	if p.users[at.Name] == nil {
 		return "no_such_user"

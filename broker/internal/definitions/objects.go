@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// reserved is the name prefix of objects that the broker creates itself.
+// The broker reserves this name prefix for objects that it creates itself.
 const reserved = "amq."
 
 // maxKey is the maximum length of an AMQP short string.
@@ -24,8 +24,8 @@ func reason(refusal *amqp.Error) string {
 	return cmp.Or(text, refusal.Text)
 }
 
-// checkNew returns why a queue or exchange can't be created, or "". The argument "refusal" is the
-// result of an earlier check and takes precedence.
+// checkNew returns why a queue or exchange can't be created, or "". The first argument is the result
+// of an earlier check; if it is not nil, its reason is returned.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
 		return reason(refusal)

@@ -64,8 +64,8 @@ func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error)
 	return p, nil
 }
 
-// The function "each" calls fn for every object of a section. It stops with an error as soon as fn
-// returns a problem, which is any text other than "".
+// This helper calls fn for every object of a section. It stops with an error as soon as fn returns a
+// problem, which is any text other than "".
 func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
 		if problem := fn(one.Is, one.At); problem != "" {
@@ -75,7 +75,7 @@ func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	return nil
 }
 
-// inVhost returns a problem if the vhost in the position is unknown, and otherwise "".
+// inVhost describes the problem if the vhost in the position is unknown. It returns "" if it is known.
 func (p *plan) inVhost(at Position) string {
 	if _, there := p.vhosts[at.Vhost]; !there {
 		return "no_such_vhost: " + at.Vhost
@@ -83,7 +83,7 @@ func (p *plan) inVhost(at Position) string {
 	return ""
 }
 
-// keep counts an object as kept if the argument "same" is true, and otherwise as made (created or
+// keep counts an object as kept if the argument is true, and otherwise as made (created or
 // changed). It returns the argument.
 func (p *plan) keep(same bool) bool {
 	if same {

@@ -32,8 +32,8 @@ type StartupConfig struct {
 	Hash, NewUser string
 }
 
-// Load applies a file, unless the cluster has already applied it. If some broker's release is too
-// old for the file, Load returns and the file is applied later.
+// Load applies a file, unless the cluster has already applied it. If some broker runs a release that
+// is too old for the file, Load returns and the file is applied later.
 func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig) error {
 	level := uint64(1)
 	for _, p := range f.File.Policies {

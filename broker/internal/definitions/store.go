@@ -106,9 +106,9 @@ func (s *Store) report(p *plan) {
 	for _, kind := range []struct {
 		says string
 		list []string
-	}{{"definitions were passed over", p.skipped}, {"definitions took effect, with a difference", p.warnings}} {
+	}{{"definitions were skipped", p.skipped}, {"definitions took effect, with warnings", p.warnings}} {
 		if n := len(kind.list); n > 0 {
-			s.Logger.Warn(kind.says, "number", n, "which", strings.Join(kind.list[:min(n, maxReported)], "; "))
+			s.Logger.Warn(kind.says, "number", n, "objects", strings.Join(kind.list[:min(n, maxReported)], "; "))
 		}
 	}
 }

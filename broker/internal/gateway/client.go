@@ -26,8 +26,8 @@ type Config struct {
 	// Voters is the number of copies of the group. It determines which quorums are weak, that is,
 	// smaller than a majority.
 	Voters int
-	// Self is this broker's name. While this broker leads, the Client uses the group's Server in Local.
-	// It reaches any other leader through Remote.
+	// Self is this broker's name. While this broker leads, the Client uses the group's Server, which it
+	// finds in the table Local. It reaches any other leader through the Remote field.
 	Self   string
 	Local  *base.Table[entry.GroupID, *Server]
 	Remote Remote
@@ -35,13 +35,14 @@ type Config struct {
 	Timeout time.Duration
 	// Now is time.Now by default.
 	Now func() time.Time
-	// Pause notices when this broker was paused; nil for a single broker.
+	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
 	Pause *pause.Detector
 	// RequestTick requests an early Tick. This is needed because Ticks become rare once a Tick has
 	// reported that the Client is idle. RequestTick must not block. It may be nil if Tick is called
 	// often anyway.
 	RequestTick func()
-	// OnOwnership is called after a pause, once the leader's answer is available from OwnershipOf.
+	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the
+	// channels still own their deliveries.
 	OnOwnership func()
 }
 
@@ -68,7 +69,7 @@ type Client struct {
 		state      clientState
 		gone       bool                // set by GiveUp; can be true only while disconnected
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
-		waiting    []*Message          // queued until the link has room for a submission
+		waiting    []*Message          // messages queued until the link has room for a submission
 		greetings  uint64              // sequence number of the last MsgHello
 		checkedAt  time.Time           // when the pending checkSession began, or zero
 		greetedAt  time.Time
@@ -100,7 +101,7 @@ type clientState uint8
 const (
 	// disconnected: there is no leader, it is unreachable, or a message to it was lost.
 	disconnected clientState = iota
-	// greeting: MsgHello was sent, followed by the Client's state.
+	// In the greeting state, the Client has sent MsgHello and its own state, and awaits the answer.
 	greeting
 	// accepted: the leader has answered MsgHello.
 	accepted
@@ -125,11 +126,11 @@ type consumer struct {
 // channel is an AMQP channel's state in this group.
 type channel struct {
 	prefetch uint32
-	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
+	// The flag marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// The map "by" holds, for each queue, the consumer that received all of the unacked messages. The
-	// value is 0 if there were several consumers or a basic.get.
+	// This map holds, for each queue, the consumer that received all of the unacked messages. The
+	// value is 0 if several consumers received them, or if a basic.get received any of them.
 	by map[entry.QueueID]queue.ConsumerID
 }
 
@@ -251,7 +252,7 @@ func (c *Client) String() string {
 	submissions, _ := c.Pending()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	text := fmt.Sprintf("leader %q, term %d, %v, %d unconfirmed from %d to %d, %d calls",
+	text := fmt.Sprintf("leader %q, term %d, state %v, %d unconfirmed submissions from sequence %d to %d, %d calls",
 		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.firstSeq, c.mu.lastSeq, len(c.mu.calls.all))
 	for _, n := range slices.Sorted(maps.Keys(c.mu.calls.all)) {
 		text += fmt.Sprintf(" %+v", c.mu.calls.all[n].message)

@@ -23,7 +23,7 @@ type call struct {
 }
 
 // Call sends a call to the leader, and resends it to the next leader if there is no answer. The
-// callback "answer" is called once. Its argument is nil if the broker stops.
+// callback is called once, with the answer, or with nil if the broker stops.
 func (c *Client) Call(m *Message, answer func(*Message)) { c.call(m, answer) }
 
 // call is like Call, but returns the call's number, or 0 if the broker stops.
@@ -52,8 +52,9 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 }
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
-// unreachable. They need not be sent, because the Client resumes its session without those consumers
-// and channels. If the leader is still the same, it then drops them. A new leader never learns of them.
+// unreachable. The calls need not be sent, because the Client resumes its session without those
+// consumers and channels. An unchanged leader drops them when the session resumes, and a new leader
+// never learns of them.
 // REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
@@ -64,7 +65,7 @@ func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 			c.mu.calls.remove(n)
 			ends = append(ends, w)
 			if w.message.Kind == MsgDetach {
-				c.forget(w.message.Consumer.ID) // Otherwise resume would attach it again.
+				c.forget(w.message.Consumer.ID) // Otherwise resuming the session would attach the consumer again.
 			}
 		}
 	}

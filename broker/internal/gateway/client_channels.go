@@ -16,7 +16,7 @@ func (c *Client) channel(id queue.ChannelID) *channel {
 	return ch
 }
 
-// The method "delivered" records a delivery as unacked. The argument "got" is true if the delivery
+// Client.delivered records a delivery as unacked. The second argument is true if the delivery
 // answers basic.get.
 // REQUIRES: mu held.
 func (c *Client) delivered(d *queue.Delivery, got bool) {
@@ -37,8 +37,8 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 	s.Add(d.Message)
 }
 
-// The method "settled" removes settled messages from their channel's unacked set. It runs before the
-// submission that settles them is sent.
+// Client.settled removes settled messages from their channel's unacked set. It runs before the
+// Client sends the submission that settles them.
 // REQUIRES: mu held.
 func (c *Client) settled(n Settlement) {
 	if ch := c.mu.channels[n.Channel]; ch != nil {

@@ -32,7 +32,7 @@ type GetReply struct {
 	Written func()
 }
 
-// Attach adds a consumer. The callback "done" is called before the consumer's first delivery.
+// Attach adds a consumer. The callback is called before the consumer's first delivery.
 func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error)) {
 	c.mu.Lock()
 	if err := c.mu.err; err != nil {
@@ -53,8 +53,8 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	c.mu.Unlock()
 }
 
-// Detach removes a consumer. The consumer gets no delivery after done is called. The channel keeps
-// the consumer's unacked messages.
+// Detach removes a consumer. The consumer gets no delivery after the callback is called. The channel
+// keeps the consumer's unacked messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
 
 func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
@@ -77,8 +77,8 @@ func (c *Client) forget(id queue.ConsumerID) {
 }
 
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
-// the argument "written" lists the delivered messages, and Credit settles them. Even if a link
-// breaks, the leader learns about each message either that it is unwritten or that it is settled.
+// the last argument lists the delivered messages, and Credit settles them. So even if a link breaks,
+// the leader learns the state of each message: either not yet written, or settled.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +151,7 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 }
 
 // DeadLetter dead-letters messages that a channel has rejected. Their queue must have a dead-letter
-// exchange. done is called when the dead letters are enqueued, or the broker stops.
+// exchange. The callback is called when the dead letters are enqueued, or when the broker stops.
 func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
 	c.Call(NewDeadLetter(id, q.ID, ranges), func(*Message) {
 		c.mu.Lock()
@@ -159,7 +159,7 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
-			if c.forgetClosed(id) { // A resume may have reopened the channel on the leader.
+			if c.forgetClosed(id) { // Resuming the session may have reopened the channel on the leader.
 				c.toLeader(NewClose(id))
 			}
 		}

@@ -4,7 +4,7 @@ import "time"
 
 // checkSession asks the leader whether the session has survived a pause of this process. If so,
 // the channels still own all their deliveries. If not, the leader answers MsgNotLeader, and the
-// Client resumes.
+// Client resumes the session: it sends a new MsgHello and its state.
 //
 // Resuming after every pause would be simpler, but a resume discards the results in flight. A
 // broker that is starved of CPU pauses several times a second, and would never confirm a publish.
@@ -18,9 +18,9 @@ func (c *Client) checkSession(now time.Time) {
 	}
 	c.mu.checkedAt = now
 	epoch, greeting := c.Pause.Epoch(), c.mu.greetings
-	// The content of the answer does not matter. Every release answers this call only in a live
-	// session, and only after a majority has confirmed the leader. So any answer proves that the
-	// session is alive.
+	// The content of the answer does not matter. In every release, the leader answers this call only in
+	// a live session, and only after a majority has confirmed its leadership. So any answer proves that
+	// the session is alive.
 	c.callLocked(NewHasMember(0), func(answer *Message) {
 		if answer != nil && c.confirmSession(greeting, epoch) {
 			c.OnOwnership()
@@ -28,9 +28,9 @@ func (c *Client) checkSession(now time.Time) {
 	})
 }
 
-// confirmSession records that a session was alive in the given pause epoch. The argument "greeting"
-// is the number of the MsgHello that began the session. The result is false if that session has
-// ended since.
+// confirmSession records that a session was alive in the given epoch; each pause starts a new epoch.
+// The first argument is the number of the MsgHello that began the session. The result is false if
+// that session has ended since.
 func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

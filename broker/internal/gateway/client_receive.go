@@ -78,13 +78,13 @@ func (c *Client) takeResults(term uint64, results []Result) {
 	}
 }
 
-// The method "answered" removes and returns the call that m answers. It returns nil if that call was
+// Client.answered removes and returns the call that m answers. It returns nil if that call was
 // withdrawn. REQUIRES: mu held.
 func (c *Client) answered(m *Message) *call {
 	w := c.mu.calls.all[m.Call]
 	c.mu.calls.remove(m.Call)
 	if w != nil && w.message.Kind == MsgGet {
-		// Record the delivery under the same lock, so that a resume can't miss it.
+		// Record the delivery under the same lock, so that resuming the session can't miss the delivery.
 		m.epoch = c.mu.epoch
 		for i := range m.Deliveries {
 			c.delivered(&m.Deliveries[i], true)

@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Adopt returns the ops that make another group take over queues. The result "missing" lists the
-// queues that this group doesn't have. The argument "number" is the queues' number in the other
-// group: see queue.AppendAdopt.
+// Adopt returns the ops that make another group take over queues. It also returns the queues that
+// this group doesn't have. The last argument is the queues' number in the other group: see
+// queue.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
 	ops, missing = m.adoption()
