@@ -21,8 +21,8 @@ const (
 	// maxQueryTime limits the time spent asking a group which queues it still has. The missing queues
 	// must be unregistered soon after that, because the group's answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners bounds how many closed connections are remembered although they own no queue in the
-	// local topology. Such a connection may own a queue that was registered while this broker was cut off.
+	// maxOwners limits the number of remembered closed connections that own no queue in the local
+	// topology. Such a connection may own a queue that was registered while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
@@ -30,9 +30,9 @@ const (
 // covers two kinds of queues: those that may have been deleted in their group, and the exclusive
 // queues of closed connections.
 //
-// The ops that unregister them are not left pending in a gateway until there is a new leader. By
-// then a queue may have been recreated (see Store.Reconcile) and have messages. So each attempt
-// asks the group again whether it has the queue.
+// The ops that unregister these queues must not wait in a gateway for a new leader. By the time
+// there is one, a queue may have been recreated (see Store.Reconcile) and have messages. So each
+// attempt asks the group again whether it has the queue.
 type removals struct {
 	mu sync.Mutex
 	// queues is bounded by the registry's size. Each queue in it was still registered when it was

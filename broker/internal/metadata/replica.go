@@ -44,8 +44,8 @@ type replica struct {
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the value last passed to OnMembers. aligned is when alignMembers last checked the
-	// members.
+	// members is the value last passed to OnMembers. The field aligned holds the time of the latest
+	// check by alignMembers.
 	members *topology.Members
 	aligned time.Time
 	// proposing is true while a submission made by replica.propose is in flight.
@@ -60,7 +60,7 @@ type replica struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	// applied is signalled after every entry. It uses mu's write lock.
+	// The condition variable applied is broadcast after every entry. It uses mu's write lock.
 	applied sync.Cond
 }
 
@@ -255,7 +255,7 @@ func (r *replica) Lead(term uint64) {
 func (r *replica) Follow() { r.server.Follow() }
 
 // NextDue sets no deadline. The leader's work on the members and the format level is not urgent, so
-// it can wait for the ticks that a loop gets while it is quiescent.
+// it can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
 }
@@ -287,7 +287,7 @@ func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err er
 		return nil, fmt.Errorf("checkpoint of the topology at %v: %w", at, err)
 	}
 	if state.Applied() != at.Index {
-		return nil, fmt.Errorf("checkpoint of the topology at %v: applied up to %d", at, state.Applied())
+		return nil, fmt.Errorf("checkpoint of the topology at %v: its state has a different applied index, %d", at, state.Applied())
 	}
 	return func() { r.adopt(state) }, nil
 }

@@ -63,8 +63,8 @@ func (m *Store) spreadSome() bool {
 }
 
 // toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with the
-// destination. The destination is 0 if the queue counts of these two groups differ by no more than
-// the argument "allowed". The list is empty while all candidates are still being relocated.
+// destination. The destination is 0 if the queue counts of these two groups are within the allowed
+// difference. The list is empty while all candidates are still being relocated.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

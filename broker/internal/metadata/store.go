@@ -19,7 +19,7 @@ type Config struct {
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *cluster.Layout
-	// Boot identifies this process. In-memory queues of earlier processes are gone.
+	// Boot identifies this process. An in-memory queue does not outlive the process that made it.
 	Boot uint64
 	// AckQuorum is the default for queues that set none.
 	AckQuorum string
@@ -46,8 +46,8 @@ type Observer interface {
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once no local client has
-	// an unsubmitted publish for the old groups of these queues. The argument "relocations" is the
-	// value of Store.Relocations after the change.
+	// an unsubmitted publish for the old groups of these queues. The first argument is the value of
+	// Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
@@ -61,11 +61,10 @@ type Store struct {
 	assignments assignments
 	alarm       memoryAlarm
 	logins      logins
-	// abandoned counts the deletions of auto-delete queues that still run although no client waits for
-	// them.
+	// abandoned counts the running deletions of auto-delete queues that no client waits for any more.
 	abandoned atomic.Int64
 	removals  removals
-	// evenly is true after groups were added, until all groups have equally many queues.
+	// evenly is true from the time groups are added until all groups have equally many queues.
 	evenly atomic.Bool
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating chan struct{}

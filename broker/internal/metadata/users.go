@@ -20,7 +20,8 @@ func HashPassword(password string) []byte {
 	return topology.HashPassword(salt, password)
 }
 
-// MakeFirstUser replaces guest with an administrator, unless another user exists or name is "".
+// MakeFirstUser replaces the user "guest" with an administrator. It does nothing if another user
+// exists or the name is empty.
 // Several brokers of a cluster may call it at the same time.
 // REQUIRES: the local topology is up to date.
 func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
@@ -40,7 +41,7 @@ func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made 
 		Name: name, PasswordHash: HashPassword(password), Tags: []string{topology.Administrator},
 	}))
 	if err != nil {
-		return false, fmt.Errorf("admin user: %w", err)
+		return false, fmt.Errorf("can't create the first administrator: %w", err)
 	}
 	if made = len(results) > 0 && results[0].Code == topology.OK; made {
 		m.Logger.Info("made the first administrator", "user", name)

@@ -26,9 +26,9 @@ const (
 // metric is a row of the table.
 type metric struct {
 	kind prometheus.ValueType
-	// The fields "own" and "rabbitMQ" are the metric's names in MirrorMQ and in RabbitMQ, without
-	// their prefixes. An empty name is not exported. If RabbitMQ's releases use different names,
-	// rabbitMQ lists them, separated by spaces.
+	// These two fields hold the metric's names in MirrorMQ and in RabbitMQ, without their prefixes.
+	// An empty name is not exported. If the name differs between RabbitMQ versions, the second
+	// field lists all the names, separated by spaces.
 	own, rabbitMQ string
 	help          string
 	reading
@@ -39,7 +39,7 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// send sends the metric's series. The labels in "fixed" are the same for all series.
+// send sends the metric's series. It adds the fixed labels to every series.
 func (m *metric) send(out chan<- prometheus.Metric, s *snapshot, name string, fixed prometheus.Labels) {
 	desc := prometheus.NewDesc(name, m.help, m.labels, fixed)
 	if m.histogram != nil {

@@ -12,7 +12,7 @@ import (
 // RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is the MirrorMQ version.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
-	// The map "prefixes" has a metric name prefix for each scope that the path serves.
+	// The last argument has a metric name prefix for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -32,8 +32,8 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 	return mux
 }
 
-// collectRabbitMQ sends the metrics of one endpoint. For the endpoint "detailed", the argument
-// "selected" lists the requested families.
+// collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested
+// families, and matters only for /metrics/detailed.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
 	for _, f := range table {
 		prefix := prefixes[f.scope]

@@ -24,8 +24,8 @@ type (
 	exchange   = httpapi.Exchange
 )
 
-// A reading gets a metric's values from a snapshot. Either the field "series" or the field
-// "histogram" is set, never both.
+// A reading gets a metric's values from a snapshot. It has either a series function or a
+// histogram function, never both.
 type reading struct {
 	labels    []string
 	series    func(*snapshot, addSeries)
@@ -129,7 +129,7 @@ func (r reading) aggregatedBy(combine func(a, b float64) float64) reading {
 }
 
 // withTotal takes a counter's aggregate from the broker's totals. The totals include deleted
-// objects, so the aggregate never falls.
+// objects, so the aggregate never decreases.
 func (r reading) withTotal(get func(totals) uint64) reading {
 	r.aggregate = func(s *snapshot) float64 { return float64(get(s.totals())) }
 	return r

@@ -17,7 +17,8 @@ import (
 const maxQueueSeries = 1000
 
 // Registry holds the broker's Prometheus registry and the metrics that other components update
-// directly. It is created before the HTTP server, because the log reports to it and is opened first.
+// directly. It is created before the HTTP server, because the write-ahead log reports to the
+// Registry and is opened before that server.
 // It is safe for concurrent use.
 type Registry struct {
 	registry *prometheus.Registry

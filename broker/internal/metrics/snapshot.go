@@ -18,9 +18,9 @@ type Source interface {
 	Groups() []httpapi.ClusterGroup
 	// Cluster returns this broker's view of the members and of leader changes. It omits the groups.
 	Cluster() httpapi.Cluster
-	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters count from
-	// the time when this broker became leader. Without that reset, a rate would spike when the broker
-	// regains leadership. The Counters of a Stale queue must not be shown.
+	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters start at
+	// zero when this broker becomes leader. Without that reset, a rate would spike when the broker
+	// regains leadership. The caller must not export the Counters of a Stale queue.
 	LedQueues() []httpapi.Queue
 	// QueueNames returns the names of all queues, sorted by vhost and name. The list is shared and
 	// must not be modified.

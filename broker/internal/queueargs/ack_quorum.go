@@ -47,7 +47,8 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
 // ofCopies returns the quorum of n copies. Even if n equals the majority, it returns n instead of
-// QuorumMajority, because groups have different majorities while the number of copies changes.
+// QuorumMajority, because the size of a majority differs between groups while the number of copies
+// is being changed.
 func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	if k.copies == 1 {
 		return replicate.QuorumMajority

@@ -25,15 +25,16 @@ type PublishOptions struct {
 	// for other publishes. Producer aliases the headers that were parsed.
 	Producer []byte
 	Sequence uint64
-	// Rewrites is set if the publish has a CC, BCC or x-death header: see MoreKeys and MarkDeaths.
+	// Rewrites is set if the broker must rewrite the headers, because the publish has a CC, BCC or
+	// x-death header. See MoreKeys and MarkDeaths.
 	Rewrites bool
 }
 
 // ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
 // an error with the code 406. ParseHeaders allocates only for an error.
 //
-// An idempotent producer's publish is confirmed at a majority or more. Its sequence number may be
-// too old to be accepted, and that is known only when the publish is committed.
+// An idempotent producer's publish needs a quorum of at least a majority. The reason is that its
+// sequence number may be too old to be accepted, which is known only once the publish is committed.
 func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOptions, err error) {
 	o.MinQuorum = replicate.QuorumLeader
 	if properties.Flags()&amqp.FlagHeaders == 0 {
@@ -71,8 +72,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	return o, err
 }
 
-// firstField returns the field "found" if it is set, and otherwise the field "next". So if a header
-// is repeated, its first occurrence wins.
+// firstField returns its first argument if that is set, and otherwise its second. So if a header is
+// repeated, the first occurrence wins.
 func firstField(found, next amqp.RawField) amqp.RawField {
 	if found.Type != 0 {
 		return found
@@ -100,7 +101,7 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 }
 
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
-// nothing for a publish without a producer. The argument "user" is empty below format level 1.
+// nothing for a publish without a producer. Below format level 1, the user name is empty.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
 	if o.Sequence == 0 {
 		return ops

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// appliedIndex is the index of the last entry that was applied here. Other goroutines can wait for
-// it to reach a given value.
+// appliedIndex is the index of the last entry that this broker has applied. Other goroutines can
+// wait for it to reach a given value.
 type appliedIndex struct {
 	index   atomic.Uint64
 	waiters atomic.Int64
@@ -46,7 +46,7 @@ const applyTimeout = 5 * time.Second
 
 var errLagging = errors.New("broker: the mirror has not caught up")
 
-// Applied returns the index of the last entry that was applied here. Safe from any goroutine.
+// Applied returns the index of the last entry that this broker has applied. Safe from any goroutine.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
 // AwaitApplied waits until the entry at index is applied locally. It fails after applyTimeout,
@@ -70,7 +70,7 @@ func (g *Group) AwaitApplied(index uint64) error {
 	defer a.changed.L.Unlock()
 	for a.index.Load() < index {
 		if a.ended.Load() {
-			return fmt.Errorf("%w: entry %d of group %d, which has ended here", errLagging, index, g.config.ID)
+			return fmt.Errorf("%w: entry %d of group %d is not applied, and the group has stopped on this broker", errLagging, index, g.config.ID)
 		}
 		if late && g.config.Cluster != nil && g.config.Cluster.ReceivesCheckpoint(g.ID()) {
 			late = false

@@ -14,15 +14,15 @@ import (
 // ErrCapturing is returned while another capture of the group is open.
 var ErrCapturing = errors.New("broker: another backup is under way")
 
-// holds keeps the entries that a capture (see Capture) refers to, even after their messages are
-// consumed. So a capture is a consistent snapshot, and needs no more space than the entries that
+// The type holds keeps the entries that a capture (see Capture) refers to, even after their messages
+// are consumed. So a capture is a consistent snapshot, and needs no more space than the entries that
 // were live when it began. Entries are released as the capture's reader advances.
 type holds struct {
 	mu sync.Mutex
 	// owner is nil while there is no capture.
 	owner    *Capture
 	from, to uint64 // the range of held entries
-	// released lists the entries to release later, keyed by index / holdChunk.
+	// The entries that wait to be released, keyed by index / holdChunk.
 	released map[uint64][]uint64
 }
 
@@ -66,7 +66,7 @@ func (h *holds) postponed(index uint64) bool {
 	return true
 }
 
-// advance stops holding the entries below the index "from", in whole chunks, and returns the entries
+// advance stops holding the entries below the given index, in whole chunks, and returns the entries
 // to release.
 func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
 	h.mu.Lock()

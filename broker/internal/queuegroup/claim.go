@@ -11,10 +11,10 @@ import (
 )
 
 // This file serves operators' requests for single messages: see package messages. Any goroutine may
-// call its methods. They fail with raftgroup.ErrNotLeader if another broker leads, with
-// raftgroup.ErrStopping, or with context.Cause(ctx).
+// call the methods in this file. They fail with raftgroup.ErrNotLeader (if another broker leads),
+// raftgroup.ErrStopping or context.Cause(ctx).
 
-// Browse returns up to limit messages of a queue, starting at the id "from". It changes nothing.
+// Browse returns up to limit messages of a queue, starting at the given id. It changes nothing.
 func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, limit int) (list []queue.Browsed, err error) {
 	err = g.leading(ctx, false, func() {
 		g.dispatcher.Browse(q, from, func(m queue.Browsed) bool {
@@ -59,9 +59,9 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 // leaderCheckInterval is how often a waiting caller checks that this broker still leads.
 const leaderCheckInterval = 50 * time.Millisecond
 
-// leading runs f on the loop if this broker leads, once the gateways have reported their unacked
-// messages. If the argument "confirm" is true, leading first confirms this broker's leadership. If
-// leading returns an error, f has not run.
+// The method leading runs f on the loop if this broker is the leader. It first waits until the
+// gateways have reported their unacked messages. If asked to confirm, it also confirms this broker's
+// leadership before it runs f. If it returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term at the call; owned by the loop

@@ -9,8 +9,9 @@ import "time"
 // clock from the leader's entries, to be ready to take over.
 //
 // A broker that has just started doesn't know the age of the last entry until it applies a new one.
-// It can become the leader before that only if no other broker leads, usually because all were
-// stopped. It then takes the time from its wall clock, but never sets the group's time back.
+// Before that, it can become the leader only if no other broker leads, usually because all brokers
+// were stopped. In that case it takes the time from its wall clock, but never sets the group's time
+// back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// To find the messages of a closed channel, the dispatcher walks all unacked messages of their
-// queues. One walk serves any number of channels, so consecutive closes are handled together. The
+// To find the messages of a closed channel, the dispatcher walks all unacked messages of the queues
+// involved. One walk serves any number of channels, so consecutive closes are handled together. The
 // walk happens at the end of the round, or before the next request that could observe those channels.
 
 // closingChannel is a channel that waits for finishClosing.
@@ -75,7 +75,7 @@ func (g *Group) removeChannels() (closed []closingChannel, requeued []queue.Chan
 }
 
 // channelsGone calls consumerGone once for each queue that lost consumers, and calls each channel's
-// callback "done". If a channel had a queue's last consumer, its callback waits for consumerGone.
+// callback. If a channel had a queue's last consumer, its callback waits for consumerGone.
 func (g *Group) channelsGone(closed []closingChannel) {
 	last := make(map[entry.QueueID]*consumer)
 	for _, ch := range closed {

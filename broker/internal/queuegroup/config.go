@@ -33,7 +33,7 @@ type Config struct {
 	// Clock is the wall clock. It measures how much messages aged while no broker ran. Default: the
 	// loop's clock.
 	Clock func() time.Time
-	// AnnounceLead tells this broker's gateway that the group is now led here.
+	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
 }
 

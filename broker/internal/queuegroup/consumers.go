@@ -45,8 +45,9 @@ type consumer struct {
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
 	// A detached consumer gets no deliveries. An expelled consumer was detached by the leader because
-	// its queue moves to another group (see Group.expel). A detached consumer's record is kept while it
-	// has unwritten messages, or while it is expelled and its connection has not detached it yet.
+	// its queue moves to another group (see Group.expel). The record of a detached consumer is kept while
+	// the consumer has unwritten messages. The record of an expelled consumer is also kept until its
+	// connection detaches the consumer.
 	detached, expelled bool
 }
 
@@ -96,9 +97,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// attach adds a consumer. The argument "held" lists the messages that the consumer got from an
-// earlier leader. inFlight is the number of its deliveries not yet written to its socket. For a
-// no-ack consumer, "unwritten" holds the unwritten messages that this leader already knows of.
+// attach adds a consumer. inFlight is the number of its deliveries not yet written to its socket.
+// The ranges list the messages that the consumer got from an earlier leader. For a no-ack consumer,
+// the set holds the unwritten messages that this leader already knows of.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -127,7 +128,7 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 }
 
 // credit records that n deliveries were written to a consumer's socket. For a no-ack consumer, the
-// argument "written" lists those messages, and the consumer's gateway settles them.
+// ranges list those messages, and the consumer's gateway settles them.
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]
@@ -145,8 +146,8 @@ func (g *Group) forget(c *consumer) {
 	}
 }
 
-// detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback "done"
-// is called. Its unacked messages stay with its channel.
+// detach removes a consumer (basic.cancel). The consumer gets no delivery after the callback is
+// called. Its unacked messages stay with its channel.
 func (g *Group) detach(id queue.ConsumerID, done func()) {
 	c := g.consumers.byID[id]
 	if c == nil || c.detached {
@@ -172,7 +173,7 @@ func (g *Group) cancel(spec queue.Consumer) {
 }
 
 // consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
-// consumer is deleted before done is called.
+// consumer is deleted before the callback is called.
 func (g *Group) consumerGone(q entry.QueueID, done func()) {
 	g.ttl.used(q)
 	if g.dispatcher.Consumers(q) > 0 || g.loop.Err() != nil {

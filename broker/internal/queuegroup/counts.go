@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Counters holds counts since the broker's start, summed over all groups that it leads.
+// Counters holds counts since the broker's start, summed over all groups that the broker leads.
 type Counters struct {
 	// Duplicates and TooOld count the publishes of idempotent producers (x-producer) that were not
 	// enqueued.

@@ -13,11 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A group's leader logs the deaths of messages, hands the messages to the dead-letter worker
-// (package deadletter), and remembers them until they are out of their queue.
+// A message "dies" when it has to be dead-lettered. A group's leader logs each death, hands the
+// message to the dead-letter worker (package deadletter), and remembers the message until it has
+// left its queue.
 
 // maxStartedDeaths is a soft limit on how many dead messages of a queue are logged and handed to the
-// worker at a time. Each costs 36 bytes on every copy. The rest wait at the leader, as id ranges.
+// worker at a time. Each such message costs 36 bytes on every copy. The other dead messages wait at
+// the leader, as id ranges.
 const maxStartedDeaths = 1 << 16
 
 // deadLettering is the leader's record of dead messages.
@@ -31,11 +33,12 @@ type deadLetterJobs struct {
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
-	// stream identifies the stream in which the queue's deaths are numbered, and last is the highest
-	// sequence number in it: see queue.Death.
+	// The queue's deaths are numbered within a stream (see queue.Death). These fields hold the id of
+	// that stream and its highest sequence number.
 	stream, last uint64
-	// settled is the sequence number up to which all dead messages have left the queue. It stops
-	// rising once stuck is true. That happens when the worker has to leave a message for the next leader.
+	// settled is the sequence number up to which all dead messages have left the queue. Once the
+	// worker has had to leave a message for the next leader, the flag below is set, and this number
+	// stops rising.
 	settled uint64
 	stuck   bool
 }
@@ -63,12 +66,12 @@ func (d *deadLettering) busy() (queues []entry.QueueID) {
 type deadLetterJob struct {
 	*deadletter.Job
 	cause   queue.Cause
-	last    uint64          // the sequence of its last death; 0 while the deaths are not numbered
+	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
 	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
-	// finish is set once the worker is done. It replies to the gateway that rejected the messages.
+	// The finish callback is set once the worker is done. It replies to the gateway that rejected the messages.
 	// The jobs of a queue finish in order.
 	finish func()
-	after  []func() // called after the callback "finish"
+	after  []func() // called after the finish callback
 }
 
 func (j *deadLetterJob) runAfter() {
@@ -97,11 +100,11 @@ func (g *Group) removeDead() {
 }
 
 // reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
-// calls done afterwards, unless the loop ends first.
+// calls the callback afterwards, unless the loop ends first.
 //
-// A resuming gateway repeats the request. So reject skips messages that are already being
+// A resuming gateway repeats the request. So this method skips messages that are already being
 // dead-lettered, or have since been delivered to another channel. If it skips all messages, it calls
-// done once the jobs in progress have finished.
+// the callback once the jobs in progress have finished.
 func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
 	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
 		g.deadLetter(q, queue.Rejected, channel, held, done)
@@ -173,7 +176,7 @@ func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, nu
 		l.last += entry.Count(j.Ranges)
 		j.last = l.last
 	case j.cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
-		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Without this op, the next leader might find room for the messages.
+		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Without this op, the next leader might find room in the queue and keep the messages.
 	}
 	return ops
 }
@@ -203,10 +206,10 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 
 // deadLettered finishes a job that the worker is done with.
 //
-// The worker may have left rejected messages in their queue. Below format level 2 a later leader
-// delivers them again. They are therefore marked as redelivered in the log before the callback
-// "done" removes them from their channel. If that mark is not committed, the channel keeps them, and
-// its gateway repeats the rejection to the next leader.
+// The worker may have left rejected messages in their queue. Below format level 2, a later leader
+// delivers those messages again. They are therefore marked as redelivered in the log before the
+// callback removes them from their channel. If that mark is not committed, the channel keeps the
+// messages, and its gateway repeats the rejection to the next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	finish := func() {
 		if j.Cancelled() {

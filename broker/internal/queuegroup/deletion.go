@@ -19,8 +19,8 @@ import (
 type deletions map[entry.QueueID][]func()
 
 // deleteQueue proposes to delete a queue, or replies with the reason for a refusal. If messages of the
-// queue are being dead-lettered, it refuses the first request. The gateway must then wait for the
-// dead letters and ask again.
+// queue are being dead-lettered, it refuses the first request. The gateway must then wait until
+// the dead-lettering has finished, and ask again.
 func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {

@@ -39,8 +39,8 @@
 // client is connected to:
 //
 //  1. The next leader creates an empty Dispatcher (Lead) and delivers nothing yet.
-//  2. Each gateway greets the leader, and reports its channels, their consumers, and the messages
-//     that are still unacked (gateway.Server). The Group attaches the consumers and
+//  2. Each gateway opens a session with the leader, and reports its channels, their consumers, and
+//     the messages that are still unacked (gateway.Server). The Group attaches the consumers and
 //     restores their unacked messages.
 //  3. The log says which gateways may hold messages. A gateway that doesn't report in time is
 //     considered gone. The messages that it may have held are marked as redelivered

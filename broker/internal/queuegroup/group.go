@@ -21,7 +21,7 @@ type Group struct {
 	effects queue.Effects // effects of the current or last applied entry
 	applied appliedIndex
 
-	// released lists entries that no message needs any more. They are dropped after the round.
+	// The entries that no message needs any more. They are dropped after the current round of the loop.
 	released []uint64
 	holds    holds
 	// retained is set once the entries that were released before a restart have been dropped.

@@ -112,7 +112,7 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 //
 // The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So it
 // takes effect only if the group commits it. A client that tries to use the queue meanwhile learns
-// the real outcome, even from another leader.
+// whether the queue was really deleted, even if the leader changes.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {
@@ -145,7 +145,7 @@ func isCommitted(o raftgroup.Outcome) bool {
 	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }
 
-// checkHeap orders the queues that are not being deleted by their next check.
+// checkHeap orders queues by the time of their next check. It omits queues that are being deleted.
 type checkHeap []*expiringQueue
 
 func (h checkHeap) Len() int           { return len(h) }

@@ -62,9 +62,10 @@ func (g *Group) isLeaving(c *consumer) bool {
 	return c.Priority != gateway.RelocationPriority && (departing || g.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is like attachOrResume, with one exception. The carrier's exclusive use may block a
-// consumer whose broker or connection has not followed the queue to its new group yet. If only the
-// carrier blocks it, attachOrFollow accepts that consumer, but marks it as expelled (see expel).
+// attachOrFollow is like attachOrResume, with one exception. The carrier has exclusive use of the
+// queue. That may block a consumer whose broker or connection has not followed the queue to its new
+// group yet. If nothing but the carrier blocks the consumer, attachOrFollow accepts the consumer but
+// marks it as expelled (see expel).
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
@@ -76,7 +77,7 @@ func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 		g.consumers.add(&consumer{
 			Consumer: spec, session: s, traffic: g.trafficOf(spec.Queue), detached: true, expelled: true,
 		})
-		g.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // Its channel keeps the unacked messages.
+		g.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // The consumer's channel keeps the unacked messages.
 	}
 	return nil
 }

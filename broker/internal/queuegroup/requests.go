@@ -51,8 +51,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgCount:
 		g.serveCount(from, m, reply)
 	case gateway.MsgPurge:
-		// A purge spares unacked messages. A new leader knows them only after its recovery, in which the
-		// gateways report them.
+		// A purge keeps unacked messages. A new leader knows which messages are unacked only after its
+		// recovery, in which the gateways report them.
 		g.server.AfterRecovery(func() { g.loop.After(func() { g.purge(from, m.Queue, reply) }) })
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
@@ -123,9 +123,9 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 	}
 }
 
-// serveCount replies with the counts of queues. Monitoring gets them at once. A client's declare gets
-// them after leadership is confirmed. Such a declare counts as a use of the queue, and fails if the
-// queue is gone.
+// serveCount replies with the counts of queues. A monitoring request gets them at once. A client's
+// queue.declare gets them after leadership is confirmed. A queue.declare also counts as a use of the
+// queue, and fails if the queue is gone.
 func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
 		reply(gateway.NewCountReply(m.Queues(), g.Count, nil))

@@ -74,8 +74,8 @@ func (g *Group) Suspend(from *gateway.Session) {
 	}
 }
 
-// BeginResume suspends a gateway's old session (was) and transfers its channels to the new session
-// (from).
+// BeginResume suspends a gateway's old session (the second argument) and transfers its channels to
+// the new session (the first argument).
 func (g *Group) BeginResume(from, was *gateway.Session) {
 	g.Suspend(was)
 	s, ok := was.Data().(*sessionChannels)
@@ -90,8 +90,8 @@ func (g *Group) BeginResume(from, was *gateway.Session) {
 	}
 }
 
-// attachOrResume attaches a consumer that a gateway reports, or reuses it if the leader still has
-// it from before the gateway resumed.
+// attachOrResume attaches a consumer that a gateway reports. If the leader still has that consumer
+// from before the gateway resumed, attachOrResume reuses the existing record.
 func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	c, r := g.consumers.byID[m.Consumer.ID], s.resuming[m.Consumer.Channel]
 	if r == nil {
@@ -129,7 +129,7 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	if len(refused) == 0 {
 		return nil
 	}
-	// The dispatcher also refuses messages that the channel rejected or got without acks, but these
+	// The dispatcher also refuses messages that the channel rejected or got in no-ack mode, but these
 	// still belong to the channel.
 	lost := &idset.Set{}
 	for _, r := range refused {
@@ -156,7 +156,8 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
 	if g.config.Cluster != nil && !g.server.Recovering() {
-		// The gateway's broker may have just started. An empty entry tells its copy the group's time.
+		// The gateway's broker may have just started. An empty entry gives the group's time to that
+		// broker's copy.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)

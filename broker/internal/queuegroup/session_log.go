@@ -16,12 +16,13 @@ import (
 type sessionLog struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
-	// trusted holds the sessions whose reports are believed: the earlier sessions, and sessions that
-	// have finished reporting to this leader. Other sessions' messages may have been reassigned.
+	// The trusted sessions are those whose reports are believed: sessions that earlier leaders logged,
+	// and sessions that have finished reporting to this leader. The messages of any other session may
+	// have been reassigned.
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
-	// recovered is true once the messages of missing sessions have been handled.
+	// This flag is set once the leader has handled the messages of the sessions that did not resume.
 	recovered bool
 }
 
@@ -37,8 +38,8 @@ func newSessionLog(earlier []entry.SessionID) *sessionLog {
 // committed.
 //
 // An untrusted session is logged only after it has resumed. If it were logged earlier and this leader
-// failed, the next leader would trust the session. It would then give the session messages that other
-// clients have received since.
+// failed, the next leader would trust the session. That leader would then give the session messages
+// that other clients have received since.
 func (g *Group) logSession(from *gateway.Session) {
 	l := g.sessions
 	if l.trusted[from.ID()] && !l.logged[from.ID()] {

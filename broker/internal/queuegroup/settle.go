@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// An ack, or a nack with requeue, comes as a submission with the ops that change the queue.
+// An ack, or a nack with requeue, arrives as a submission that holds the ops to change the queue.
 // The submission's Settlements tell the dispatcher which channel has the messages:
 //
 //	NoteSettled     runs before the submission, and frees the channel's prefetch

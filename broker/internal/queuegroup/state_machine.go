@@ -13,8 +13,8 @@ import (
 
 // This file implements raftgroup.StateMachine, which the loop calls.
 
-// AppendBatch begins an entry. It includes the group's own ops, so that high-water marks and
-// lengths don't need a separate entry.
+// AppendBatch begins an entry. It includes the group's own ops, so that updates of high-water marks
+// and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	dst = queue.AppendBatch(dst, g.time())
 	if !g.server.Recovering() {
@@ -26,7 +26,7 @@ func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	return dst
 }
 
-// Proposed drops the group's own ops, which are in the entry that was proposed.
+// Proposed clears the group's own ops, because the entry that was just proposed contains them.
 func (g *Group) Proposed() { g.ownOps = g.ownOps[:0] }
 
 // AppendSubmission appends a submission to an entry.
@@ -167,7 +167,7 @@ func (g *Group) Snapshot() func(io.Writer) error { return g.state.Snapshot().Che
 func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error) {
 	state, err := queue.Restore(r)
 	if err == nil && state.Applied() != at.Index {
-		err = fmt.Errorf("%w: applied up to %d", queue.ErrMalformed, state.Applied())
+		err = fmt.Errorf("%w: its state has a different applied index, %d", queue.ErrMalformed, state.Applied())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint of group %d at %v: %w", g.config.ID, at, err)
@@ -176,8 +176,8 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 }
 
 // Installed is called when the log has stored the adopted checkpoint. Only then do the checkpoint's
-// entries count as applied. Before that, the log may hold an uncommitted entry at the index of one
-// of them, and a reader would mistake it for the committed entry.
+// entries count as applied. Before that, the log may hold an uncommitted entry at the same index as
+// one of those entries, and a reader would mistake the uncommitted entry for the committed one.
 func (g *Group) Installed() {
 	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
 	g.applied.set(g.state.Applied())

@@ -31,9 +31,9 @@ type total struct {
 	offset gateway.QueueTraffic
 }
 
-// Epoch identifies the uninterrupted period in which one leader counted c. It changes with the
-// group, the term, and the random number that a queue gets when it arrives in a group. It is 0 for
-// term 0; that term means that no leader answered.
+// Epoch identifies the uninterrupted period in which one leader collected the counts c. It changes
+// with the group, the term, and the random number that a queue gets when it arrives in a group. It
+// is 0 for term 0, which means that no leader answered.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0

@@ -18,9 +18,9 @@ import (
 // electionTimeout is raft's election timeout.
 const electionTimeout = time.Second
 
-// checkPause measures how long the loop was paused, and reports whether that was longer than an
-// election timeout. Messages queued during the pause are older than they appear, so after such a
-// long pause a leader must step down before raft handles them.
+// checkPause measures how long the loop did not run, and reports whether that pause was longer than
+// an election timeout. Messages queued during the pause are older than they appear. So after such a
+// long pause, a leader must step down before raft handles those messages.
 func (l *Loop) checkPause(now time.Time) bool {
 	var stood time.Duration
 	if !l.lastRound.IsZero() && !l.quiescence.quiescent { // For a quiescent loop, Rouse verifies leadership.

@@ -9,9 +9,9 @@ const (
 	// maxInFlight is how many entries may wait for their fsync. Submissions that arrive meanwhile go
 	// into the next batch. Two entries keep the disk busy; more would only make the batches smaller.
 	maxInFlight = 2
-	// AckLinger is the usual value of Config.AckLinger. Acks linger so that they share an entry, and
-	// therefore its fsyncs on all mirrors. maxLingering is the maximum number of submissions that may
-	// linger.
+	// AckLinger is the usual value of Config.AckLinger. Acks linger (are delayed) so that they share
+	// one entry, and so need only one fsync on each mirror. maxLingering is the maximum number of
+	// submissions that may linger.
 	AckLinger    = 5 * time.Millisecond
 	maxLingering = 64
 	// appendDelay is how long small entries are batched before they are sent to the mirrors that are
@@ -116,8 +116,8 @@ func (l *Loop) propose() bool {
 		}
 		index, err := l.consensus.Propose(payload)
 		if err != nil {
-			// This broker no longer leads, or too much is uncommitted. Retry at the next tick or
-			// completed write.
+			// This broker no longer leads, or too much data is uncommitted. Retry at the next tick or
+			// when a write completes.
 			return proposed
 		}
 		l.pace.proposed(index, count, l.proposedAt)

@@ -158,7 +158,7 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 }
 
 // Install makes another broker's checkpoint the group's state. When it returns true, the caller
-// has to write the checkpoint to the log, close the channel "written", and call Installed. The
+// has to write the checkpoint to the log, close the given channel, and call Installed. The
 // argument l is the group's loop.
 //
 // Errors: replicate.ErrInstalling if the caller should retry soon; any error from

@@ -29,7 +29,8 @@ type Consensus interface {
 	// Elected reports whether this broker won the election of the current term.
 	Elected() bool
 	// LeaderTerm returns the term in which this broker leads, or 0. After an election the result
-	// stays 0 until all entries of earlier terms are applied, so Elected returns true earlier.
+	// stays 0 until all entries of earlier terms are applied. So Elected becomes true before
+	// LeaderTerm returns the term.
 	LeaderTerm() (term uint64)
 	// Idle reports whether all members are up to date and there is nothing to write, send or apply.
 	Idle() bool

@@ -37,8 +37,9 @@
 //	completed  its quorum is reached too, or it was refused: Done is called
 //
 // A weak quorum needs fewer copies than a commit. For a submission with a weak quorum, the loop calls
-// OnWeakQuorum in the state "proposed". When this broker loses leadership, all uncompleted submissions
-// fail with ErrNotLeader, and the gateway resubmits them to the next leader.
+// OnWeakQuorum while the submission is still in the proposed state. When this broker loses
+// leadership, all uncompleted submissions fail with ErrNotLeader, and the gateway resubmits them to
+// the next leader.
 //
 // # Leadership
 //

@@ -15,7 +15,7 @@ import (
 const TickInterval = 50 * time.Millisecond
 
 // The loop yields the processor if a round completes at most fewCompleted submissions. The
-// connections that sent them can then write the confirms before the round ends.
+// connections that sent those submissions can then write the confirms before the round ends.
 const fewCompleted = 2
 
 var (
@@ -131,8 +131,8 @@ func (l *Loop) Latency() time.Duration { return l.pace.latency }
 // Term returns the term in which this broker leads the group, 0 when it does not.
 func (l *Loop) Term() uint64 { return l.term }
 
-// Elected reports whether this broker won the current term's election. The method Term returns that
-// term only once this broker has applied the entries that earlier leaders committed.
+// Elected reports whether this broker won the current term's election. Even if it did, Loop.Term
+// returns 0 until this broker has applied the entries that earlier leaders committed.
 func (l *Loop) Elected() bool { return l.consensus.Elected() }
 
 // Err returns the error that ended the loop, or nil while it runs.
@@ -212,7 +212,7 @@ func (l *Loop) Woken() bool {
 	}
 }
 
-// Stopping reports whether Stop waits for the loop to end.
+// Stopping reports whether a call of Stop is waiting for the loop to end.
 func (l *Loop) Stopping() bool { return base.IsClosed(l.quit) && !base.IsClosed(l.done) }
 
 // Tick is called every TickInterval, or less often while the loop is quiescent.
@@ -248,7 +248,7 @@ func (l *Loop) Round() bool {
 		return false
 	}
 	if l.checkPause(l.Now()) {
-		return true // Nothing is confirmed before the consensus has handled the pause.
+		return true // Confirm nothing until the consensus has handled the pause that was just detected.
 	}
 	l.followLeadership()
 	if l.term != 0 && !l.quiescence.quiescent {
@@ -297,7 +297,7 @@ func (l *Loop) followLeadership() {
 	}
 }
 
-// fail ends the group: nothing is confirmed from here on.
+// fail ends the group, so that nothing more is confirmed.
 func (l *Loop) fail(err error) {
 	l.config.Logger.Error("group failed", "group", l.config.Name, "err", err)
 	l.End(err)

@@ -24,7 +24,7 @@ type mailbox struct {
 		err         error // set when the loop takes no more calls
 	}
 
-	// Owned by the loop's goroutine. The slice "current" is the batch of calls in progress, and the
+	// Owned by the loop's goroutine. The first slice is the batch of calls in progress, and the
 	// calls in current[:handled] have run. The spare slices are swapped into mu for reuse.
 	current          []func()
 	busy             bool

@@ -2,7 +2,8 @@ package raftgroup
 
 import "time"
 
-// A publish may linger to share an entry with later ones, if that doesn't hold up its publisher:
+// A publish may linger (be delayed) to share an entry with later publishes, if the delay doesn't
+// slow down its publisher:
 //
 //  1. The client's connection asks its PublisherPace whether the publisher keeps sending without
 //     waiting for confirms. If so, it sets Submission.MayWait.
@@ -18,7 +19,7 @@ const (
 	publishLinger = time.Millisecond
 	// If entries are slow to commit, as on a busy machine, the linger time grows to an entry's
 	// latency × lingerEntries, up to maxPublishLinger. It grows only if the average number of
-	// submissions per entry is at least the constant sharedBy.
+	// submissions per entry is at least sharedBy.
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
@@ -48,7 +49,7 @@ type entryPace struct {
 	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
 	took        time.Duration // from proposal to apply, capped at maxPublishLinger
-	latency     time.Duration // like the field "took", but without the cap
+	latency     time.Duration // from proposal to apply, without a cap
 	submissions float64       // average number of submissions per entry
 }
 

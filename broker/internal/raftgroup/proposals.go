@@ -61,8 +61,9 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 }
 
 // confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer copies than a
-// commit, so it is confirmed before the commit; other quorums are confirmed after it. While a barrier
-// is pending, no weak quorum is confirmed, since a newer leader may not have the submission.
+// commit, so a submission with a weak quorum is confirmed before the commit. Other submissions are
+// confirmed after the commit. While a barrier is pending, no submission is confirmed early, since a
+// newer leader may not have it.
 func (l *Loop) confirm() {
 	p := &l.proposals
 	for p.checked < len(p.list) && !l.BarrierPending() {

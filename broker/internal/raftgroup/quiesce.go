@@ -6,8 +6,10 @@ import "time"
 // (elect.Beat) show that its leader is alive. This matters because most groups are idle, and a tick
 // costs as much as a message.
 //
-// New work rouses the loop. Urgent calls are the exception: they decide themselves whether to call
-// Rouse. A roused leader may have been deposed without knowing, so it delivers nothing until a
+// New work rouses the loop, which then ticks again. Urgent calls are the exception: each urgent
+// call decides whether to call Rouse.
+//
+// A roused leader may have been deposed without knowing, so it delivers nothing until a
 // ReadIndex round confirms its leadership. Such a round is faster than waiting for the commit of
 // the submission that roused the loop.
 
@@ -63,7 +65,7 @@ func (l *Loop) Rouse() {
 	}
 }
 
-// checkProof clears the field "unproved" once ReadIndex has confirmed a roused leader.
+// checkProof ends a roused leader's wait once ReadIndex has confirmed that it still leads.
 func (l *Loop) checkProof() {
 	if q := &l.quiescence; q.unproved != 0 && l.consensus.ReadConfirmed() >= q.unproved {
 		q.unproved = 0
