@@ -77,7 +77,8 @@ func (b events) OnMembers(m *topology.Members) {
 	}
 }
 
-// recheckStale asks the connections to recheck deliveries whose ownership was in doubt.
+// recheckStale asks the connections to recheck the deliveries that they hold back because their
+// channels may no longer own the messages.
 func (b *Broker) recheckStale() {
 	if b.life.Ready() {
 		b.server.RecheckStale()
@@ -96,8 +97,8 @@ func (b *Broker) watchLog() {
 
 // readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
 // brokers have the missing data, and this broker must neither serve nor lead without that data.
-// The exception is a broker that has the only copy of a group, because it is standalone or others
-// are still joining. Such a broker keeps running and serves the messages that it can read.
+// The exception is a broker that has the only copy of a group, because the broker is standalone or
+// the other brokers are still joining. It keeps running and serves the messages that it can read.
 func (b *Broker) readFailed(err error) {
 	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.life.Fail(err)

@@ -5,9 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/machine"
 )
 
-// memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. A
-// message is in memory up to seven times on its way to the log and to a consumer. These copies must
-// fit in the memory that remains above the default memory limit, which is 40 % of the machine's.
+// memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. Up to
+// seven copies of a message are in memory on its way to the log and to a consumer. They must fit in
+// the memory that remains above the default memory limit. That limit is 40 % of the machine's memory.
 const memoryPerMessage = 16
 
 // largestMessage returns the largest body that a broker accepts on a machine with the given memory,

@@ -47,7 +47,7 @@ func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 type stores struct {
 	entries     replicate.Log
 	checkpoints raftgroup.CheckpointLog
-	promises    *cluster.Promises // the last log position of each dropped copy
+	promises    *cluster.Promises // the last log position of each copy that this broker has dropped
 }
 
 // openRaft creates a durable group's raft node and checkpointer.
@@ -131,7 +131,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }
 
-// openMemoryGroup makes a group whose queues are in memory.
+// openMemoryGroup creates a group whose queues are in memory.
 func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	l, order := b.newGroupLoop(id, loop), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)

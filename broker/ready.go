@@ -16,8 +16,8 @@ import (
 const leaderTimeout = 3 * time.Second
 
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
-// groups that this broker leads. The topology must have a leader. A queue group without a majority
-// doesn't delay the start: its requests wait in its gateway while the other queues are served.
+// groups that this broker leads. The topology group must have a leader. A queue group without a
+// majority doesn't delay the start: its requests wait in its gateway while other queues are served.
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -40,7 +40,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
 	}
-	// Delete the in-memory queues left by this broker's earlier runs and their connections.
+	// Delete the in-memory queues that remain from earlier runs of this broker and their connections.
 	if err := retryOnTimeout(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.metadata.Boot) }); err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 	return nil
 }
 
-// idleTick is the tick interval of idle gateways. With a short publish timeout, they tick more often.
+// idleTick is the tick interval of idle gateways. They tick more often if the publish timeout is short.
 const idleTick = time.Second
 
 // tickSoon requests an early tick of the gateways.
@@ -210,7 +210,7 @@ func (b *Broker) tickGateways() {
 			ticker.Next(raftgroup.TickInterval)
 			continue
 		case <-b.pause.Paused():
-			b.logger.Warn("the broker stood still, or lost contact with all other brokers at once: it holds back deliveries until it has checked them with the groups' leaders")
+			b.logger.Warn("the broker was paused, or lost contact with all other brokers at once: it holds back deliveries until it has checked them with the groups' leaders")
 		case <-b.life.Context().Done():
 			return
 		}

@@ -34,7 +34,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits listeners.Limits, stor
 func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *management.Source, registry *metrics.Registry) *admin.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
 	if err := access.Write(b.config.Data); err != nil {
-		b.logger.Warn("rabbitmqctl can't log in", "err", err)
+		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	server := admin.New(admin.Config{
 		Source: source, Authenticator: source, Metrics: registry, Version: BuildVersion,
@@ -47,16 +47,17 @@ func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *
 	return server
 }
 
-// stopHTTP stops the HTTP server. It deletes the access file first, because the file names a port
-// that another program may take afterwards. REQUIRES: the data directory is still locked.
+// stopHTTP stops the HTTP server. It deletes the access file first, because the file contains the
+// server's port, which another program may take afterwards.
+// REQUIRES: the data directory is still locked.
 func (b *Broker) stopHTTP(ctx context.Context) error {
 	if err := localaccess.Remove(b.config.Data); err != nil {
-		b.logger.Warn("the file for rabbitmqctl can't be deleted", "err", err)
+		b.logger.Warn("can't delete the access file that rabbitmqctl uses", "err", err)
 	}
 	return b.http.Close(ctx)
 }
 
-// components returns the parts that the HTTP API uses once the log is applied.
+// components returns the parts that the HTTP API uses after the broker has applied its log.
 func (b *Broker) components() management.Components {
 	return management.Components{
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,

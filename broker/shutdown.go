@@ -10,11 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// stopGrace is how long a stop waits for clients to answer connection.close.
+// stopGrace is how long a stopping broker waits for clients to answer connection.close.
 const stopGrace = 2 * time.Second
 
-// relocationGrace is how long a stop waits for messages in flight to another group. Messages that have
-// not arrived by then are marked as redelivered.
+// relocationGrace is how long a stopping broker waits for messages in flight to another group.
+// Messages that have not arrived by then are marked as redelivered.
 const relocationGrace = time.Second
 
 // Stop closes all connections with 320 CONNECTION_FORCED, writes checkpoints and syncs the log. It
@@ -67,7 +67,7 @@ func (b *Broker) stop(ctx context.Context) error {
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
 // stopOrderly transfers leadership, closes the connections, and waits until their submissions are
-// committed. The argument "served" is true if the broker was serving clients.
+// committed. The last argument says whether the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)
@@ -136,8 +136,8 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 }
 
 // removeRecipients reports to the groups that this broker's clients hold no deliveries. A group
-// without a majority can't record the report. It will mark the messages that the clients may have
-// held as redelivered.
+// without a majority can't record the report. Such a group will set the redelivered flag on every
+// message that the clients may have held.
 func (b *Broker) removeRecipients(ctx context.Context) {
 	for id, w := range b.gateways.All() {
 		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {

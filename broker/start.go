@@ -41,7 +41,7 @@ func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 func (b *Broker) start(ctx context.Context) (err error) {
 	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
 	configuredCluster := c.Cluster
-	if c.Cluster, err = c.peers(b.logger); err != nil { // The data directory may list other members than the config.
+	if c.Cluster, err = c.peers(b.logger); err != nil { // The members in the data directory may differ from those in the config.
 		return err
 	}
 	limits, err := c.socketLimits()
@@ -127,7 +127,7 @@ func (b *Broker) serve(set *listeners.Set, limits listeners.Limits) error {
 	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
 		b.life.Spawn(func() {
 			if err := b.server.Serve(l); err != nil {
-				b.logger.Error("listener ended", "address", l.Addr(), "err", err)
+				b.logger.Error("an AMQP listener stopped with an error", "address", l.Addr(), "err", err)
 			}
 		})
 	}

@@ -50,8 +50,8 @@ func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *l
 	return layout, b.config.validateCopies(layout.Copies())
 }
 
-// openGroups restores all groups from the log, and creates the member that manages them. Nothing
-// runs yet.
+// openGroups restores all groups from the log, and creates b.member, which manages them. It starts
+// none of them.
 func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
 	promises, err := cluster.OpenPromises(b.config.Data)
 	if err != nil {
@@ -131,7 +131,8 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 const (
 	// recentBytes is the size of a group's cache of recent entries. It is so large that the broker
 	// never reads the disk for consumers that keep up. If Config.MemoryLimit/recentShare is smaller,
-	// that is the size instead. All groups together cache at most recentGroups times the size.
+	// the cache has that size instead. All groups together use at most recentGroups times the size
+	// of one cache.
 	recentBytes  = 20 << 20
 	recentShare  = 16
 	recentGroups = 3

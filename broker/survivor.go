@@ -2,14 +2,14 @@ package broker
 
 import "github.com/mirrormq/mirrormq/broker/internal/survivor"
 
-// Survivor is a stopped broker of a cluster that has permanently lost its majority. The method
-// Lacks compares the broker with another survivor. Begin turns the broker into a new cluster of
-// one, and Close leaves it unchanged.
+// Survivor is a stopped broker of a cluster that has permanently lost its majority. Survivor.Lacks
+// compares the broker with another survivor. Survivor.Begin turns the broker into a new cluster
+// with one member, and Survivor.Close leaves the broker unchanged.
 type Survivor = survivor.Survivor
 
 // SurvivingGroup describes a survivor's copy of a group.
 type SurvivingGroup = survivor.Group
 
-// OpenSurvivor reads a stopped broker's data. name may be empty if the data directory records the
-// broker's name. The directory stays locked until Close.
+// OpenSurvivor reads a stopped broker's data. The broker's name may be empty if the data directory
+// records it. The directory stays locked until Close.
 func OpenSurvivor(data, name string) (*Survivor, error) { return survivor.Open(data, name) }

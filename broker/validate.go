@@ -61,10 +61,10 @@ func (c Config) validate() error {
 	if err := validAckQuorum(c.AckQuorum); err != nil {
 		errs = append(errs, err)
 	} else if n, _ := strconv.Atoi(c.AckQuorum); n > max(len(c.Cluster), 1) && len(c.Join) == 0 {
-		refuse("ack quorum %d: above the %d brokers of the cluster", n, max(len(c.Cluster), 1))
+		refuse("ack quorum %d: must not exceed the number of brokers in the cluster, which is %d", n, max(len(c.Cluster), 1))
 	}
 	if _, in := c.Cluster[c.Name]; len(c.Cluster) > 0 && !in {
-		refuse("cluster: this broker, %q, is not in it", c.Name)
+		refuse("cluster: the list of brokers does not include this broker, %q", c.Name)
 	}
 	if !c.clustered() && (c.Backbone != "" || c.NATS != "") {
 		refuse("a backbone address or NATS URL is given, but no cluster")
@@ -78,7 +78,7 @@ func (c Config) validate() error {
 	case brokers == 0 && c.Copies > 1:
 		refuse("copies %d: a broker alone has one", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
-		refuse("copies %d: must be from 1 to the %d brokers of the cluster", c.Copies, brokers)
+		refuse("copies %d: must be from 1 to the number of brokers in the cluster, which is %d", c.Copies, brokers)
 	}
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
 		refuse("max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
@@ -166,7 +166,7 @@ func validAckQuorum(quorum string) error {
 // validateCopies checks that the cluster has enough copies for the ack quorum.
 func (c Config) validateCopies(copies int) error {
 	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
-		return fmt.Errorf("ack quorum %d: above the %d copies of each queue", n, copies)
+		return fmt.Errorf("ack quorum %d: must not exceed the number of copies of each queue, which is %d", n, copies)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// Version is the version of this source. BuildVersion adds the tag or commit that was built.
+// Version is the version of this source code. BuildVersion adds the tag or commit that was built.
 const Version = "0.3.0-dev"
 
 // modulePath is the module path in go.mod.
@@ -57,7 +57,8 @@ func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) 
 	return version, revision
 }
 
-// dependency returns the MirrorMQ module among a program's dependencies, or its replacement.
+// dependency returns the MirrorMQ module among a program's dependencies. If go.mod replaces that
+// module, dependency returns the replacement.
 func dependency(all []*debug.Module) *debug.Module {
 	for _, m := range all {
 		if m.Path != modulePath {

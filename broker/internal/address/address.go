@@ -14,14 +14,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// Host returns the host of HOST:PORT, "" for anything else.
+// Host returns the host of HOST:PORT, or "" if the address has another form.
 func Host(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return host
 }
 
-// IsWildcard reports whether HOST:PORT means all addresses of a machine, so that nothing can connect
-// to it. It is also true for a malformed address.
+// IsWildcard reports whether HOST:PORT stands for all addresses of a machine. Such an address is
+// only good for listening, not for connecting. IsWildcard also returns true for a malformed address.
 func IsWildcard(address string) bool { return isWildcardHost(Host(address)) }
 
 func isWildcardHost(host string) bool {
@@ -47,7 +47,7 @@ func CheckAdvertised(address string) error {
 	if h, p, err := net.SplitHostPort(address); err == nil {
 		host = h
 		if n, err := strconv.ParseUint(p, 10, 16); err != nil || n == 0 {
-			return fmt.Errorf("port %q", p)
+			return fmt.Errorf("port %q: want a number from 1 to 65535", p)
 		}
 	} else if _, err := netip.ParseAddr(host); err != nil && strings.ContainsAny(host, ":/@ ") {
 		return errors.New("write HOST or HOST:PORT")
@@ -59,18 +59,18 @@ func CheckAdvertised(address string) error {
 }
 
 // CheckJoin returns an error if a broker on a loopback address tries to join brokers on another
-// machine, because they could not connect to that address.
+// machine, because those brokers could not connect to the loopback address.
 func CheckJoin(listens string, join []string) error {
 	if i := slices.IndexFunc(join, isRemote); i >= 0 && isLoopback(listens) {
-		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: give --backbone an address of this machine in their network", listens, join[i])
+		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: set --backbone to an address of this machine in that broker's network", listens, join[i])
 	}
 	return nil
 }
 
 // MayLeadTo reports whether connections to a founder's configured address may still arrive at its
 // listener, through DNS or through NAT from another network. A founder is one of the cluster's
-// initial brokers. A broker that joined later needs no such check, because it registered the address
-// of the listener itself.
+// initial brokers. A broker that joined later needs no such check, because the address that it
+// registered is the listener's own address.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {
@@ -97,8 +97,8 @@ func Current(listens, former string, others []string) string {
 	return net.JoinHostPort(Host(former), port)
 }
 
-// Towards returns the address at which the remote broker "to" reaches a local listener. For
-// a wildcard listener it picks the local address that routes to that broker.
+// Towards returns the address at which the given remote broker reaches a local listener. For a
+// wildcard listener it picks the local address that routes to that broker.
 func Towards(listens, to string) (string, error) {
 	host, port, err := net.SplitHostPort(listens)
 	if err != nil || !isWildcardHost(host) {
@@ -114,7 +114,8 @@ func Towards(listens, to string) (string, error) {
 
 func isLoopback(address string) bool { return backbone.IsLoopback(Host(address)) }
 
-// isRemote reports whether HOST:PORT has an IP address that isn't one of this machine's. It is false for a name.
+// isRemote reports whether HOST:PORT has an IP address that doesn't belong to this machine. It
+// returns false if HOST is a host name.
 func isRemote(address string) bool {
 	ip := net.ParseIP(Host(address))
 	if ip == nil || ip.IsLoopback() || ip.IsUnspecified() {

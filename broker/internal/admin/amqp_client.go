@@ -17,11 +17,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Some HTTP requests run over an in-process AMQP connection as the requesting user, as in RabbitMQ.
-// They are the requests that change queues, exchanges and bindings, or that publish or get messages.
-// They therefore get the same permissions, limits and error texts as any AMQP client.
+// Requests that change queues, exchanges and bindings, or that publish or get messages, run over an
+// in-process AMQP connection as the requesting user, as in RabbitMQ. These HTTP requests therefore
+// get the same permissions, limits and error texts as any AMQP client.
 
-// asClient opens a channel in the vhost as the requesting user, and passes it to the function "do".
+// asClient opens a channel in the vhost as the requesting user, and passes it to the callback.
 // On failure it writes the error response and returns false. On success the caller must respond.
 func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) bool {
 	if !s.checkVhost(w, r, vhost) {
@@ -52,7 +52,7 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 	case !errors.As(err, &refusal), refusal == amqp.ErrClosed:
 		writeFailure(w, err)
 	default:
-		// Strip the code's name, such as "PRECONDITION_FAILED - ".
+		// Strip the name of the reply code, such as "PRECONDITION_FAILED - ".
 		_, reason, _ := strings.Cut(refusal.Reason, " - ")
 		reason = cmp.Or(reason, refusal.Reason)
 		switch refusal.Code {
@@ -136,8 +136,8 @@ func (a *arguments) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// tableOf copies a table from JSON or from the broker. All nested tables get the type T, because
-// amqp091-go and the broker's codec each accept only their own type.
+// tableOf copies a table that comes from JSON or from the broker. All nested tables get the type T,
+// because amqp091-go and the broker's codec each accept only their own table type.
 func tableOf[T ~map[string]any](table map[string]any) T {
 	out := make(T, len(table))
 	for name, value := range table {

@@ -45,7 +45,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	out := s.streams.newStream(w, r)
 	defer out.close()
-	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // An expired read deadline would cancel the request.
+	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
 	started := time.Now()
 	err := s.config.Source.Backup(r.Context(), selected, out)
 	switch {
@@ -68,7 +68,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	both := s.streams.newStream(w, r)
 	defer both.close()
-	_ = both.control.EnableFullDuplex() // This fails only with the response writers that tests use.
+	_ = both.control.EnableFullDuplex() // This call can fail only with the response writers that tests use.
 	started, by := time.Now(), viewerOf(r).name
 	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
@@ -132,8 +132,8 @@ func (s *stream) close() {
 	delete(s.of.open, s)
 }
 
-// extend sets a deadline unless the server is stopping. The argument "set" is a method of
-// s.control; it fails only with the response writers that tests use.
+// extend sets a deadline unless the server is stopping. The first argument is a deadline setter of
+// s.control. Its error is ignored, because it fails only with the response writers that tests use.
 func (s *stream) extend(set func(time.Time) error, until time.Time) error {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()
@@ -163,7 +163,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	}
 	n, err := s.body.Read(b)
 	if err != nil {
-		_ = s.extend(s.control.SetReadDeadline, time.Time{}) // An expired read deadline would cancel the request.
+		_ = s.extend(s.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
 	}
 	return n, err
 }

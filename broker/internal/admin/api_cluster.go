@@ -14,8 +14,8 @@ import (
 // transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
 const transferTime = 5 * time.Second
 
-// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks each other
-// broker for the mirrors' progress in the groups that the other broker leads.
+// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
+// brokers for the progress of the mirrors. Each broker reports on the groups that it leads.
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan httpapi.Cluster, 1)
 	go func() { asked <- s.config.Source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
@@ -77,8 +77,8 @@ const (
 	decisionTime = 5 * time.Second
 )
 
-// onMember returns a handler that calls the function "do" for the broker named in the request. The
-// argument "within" is the timeout of that call.
+// onMember returns a handler for requests that name a broker. The handler passes the broker's name
+// to the callback, which runs with the given timeout.
 func (s *Server) onMember(within time.Duration, do func(context.Context, string) error) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
 		var request httpapi.Member
@@ -130,7 +130,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 		return
 	}
 	if request.Group == nil || request.Brokers == nil {
-		badRequest(w, `want {"group": NUMBER, "brokers": ["BROKER", …]}, with the preferred leader first; without brokers the cluster chooses them`)
+		badRequest(w, `want {"group": NUMBER, "brokers": ["BROKER", …]}, with the preferred leader first; if the list is empty, the cluster chooses the brokers`)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
@@ -170,7 +170,7 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	writeResult(w, err, o)
 }
 
-// writeResult responds with err, or with answer if err is nil.
+// writeResult responds with the error if there is one, and otherwise with the answer as JSON.
 func writeResult(w http.ResponseWriter, err error, answer any) {
 	if err != nil {
 		writeFailure(w, err)

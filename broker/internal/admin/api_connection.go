@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// defaultCloseReason is sent to the AMQP client if the request has no X-Reason header. The text is
-// RabbitMQ's.
+// defaultCloseReason is sent to the AMQP client if the request has no X-Reason header. RabbitMQ
+// uses the same text.
 const defaultCloseReason = "Closed via management plugin"
 
 func connectionName(c *httpapi.Connection) string { return c.Name }
@@ -55,7 +55,7 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 	s.config.Logger.Info("connections closed over http", "user", args[0], "by", viewerOf(r).name, "reason", reason)
 	others := s.ask(w, r, inquiry{method: r.Method, path: pathOf(r), to: s.config.Source.Others(), all: true})
 	if silent := silentOf(others); silent != nil {
-		noAnswer(w, silent) // The user may still have connections at these brokers.
+		noAnswer(w, silent) // The user may still have connections at the brokers that did not answer.
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -67,8 +67,8 @@ func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []strin
 	}
 }
 
-// shownConnection returns the named connection if the viewer owns it or has the needed right.
-// Otherwise it writes the response, possibly by forwarding the request, and returns false.
+// shownConnection returns the named connection if the requesting user owns it or has the needed
+// right. Otherwise it writes the response, possibly by forwarding the request, and returns false.
 func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (httpapi.Connection, bool) {
 	list := s.sortedConnections(func(c *httpapi.Connection) bool { return c.Name == name })
 	if len(list) == 0 {
@@ -78,8 +78,8 @@ func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name st
 	return list[0], checkOwner(w, r, list[0].User, need)
 }
 
-// checkOwner reports whether the viewer is the owner or has the needed right. If not, it responds
-// with 401.
+// checkOwner reports whether the requesting user is the owner or has the needed right. If not, it
+// responds with 401.
 func checkOwner(w http.ResponseWriter, r *http.Request, owner string, need right) bool {
 	v := viewerOf(r)
 	if v.name == owner || v.has(need) {

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// declaration is the body of a PUT of a queue or an exchange, and of a POST of a binding.
+// declaration is the request body for declaring a queue or an exchange (PUT), or a binding (POST).
 type declaration struct {
 	Type       string    `json:"type"`
 	Durable    *flag     `json:"durable"`
@@ -98,7 +98,7 @@ func (s *Server) deleteExchange(w http.ResponseWriter, r *http.Request, args []s
 
 func isSet(r *http.Request, flag string) bool { return r.URL.Query().Get(flag) == "true" }
 
-// ends holds the vhost, source, destination and properties key from the path of a binding.
+// ends holds the parts of a binding's URL path: vhost, source, destination and properties key.
 type ends struct {
 	vhost, source, destination string
 	toExchange                 bool

@@ -108,7 +108,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	for _, q := range queues {
 		kept[q.Key()] = true
 		table := jsonTable(q.Arguments)
-		table["x-queue-type"] = q.Type // The vhost's default may have changed since the declaration.
+		table["x-queue-type"] = q.Type // The vhost's default queue type may have changed since the queue was declared.
 		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
 	}
 	for _, x := range s.sortedExchanges(func(x *httpapi.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
@@ -138,8 +138,8 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	writeJSON(w, d)
 }
 
-// compareExported is the order of bindings in definitions: an exchange's bindings to queues come
-// before its bindings to exchanges.
+// compareExported orders the bindings in an export: an exchange's bindings to queues come before
+// its bindings to exchanges.
 func compareExported(a, b httpapi.Binding) int {
 	if a.ToExchange() != b.ToExchange() {
 		a.Destination, a.RoutingKey = b.Destination, b.RoutingKey

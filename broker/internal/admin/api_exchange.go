@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// defaultExchange names the default exchange in paths, because its real name is empty.
+// defaultExchange stands for the default exchange in URL paths, because the real name is empty.
 const defaultExchange = "amq.default"
 
 func exchangeName(e *httpapi.Exchange) string { return e.Name }
@@ -34,7 +34,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ht
 	if ownOnly(r) {
 		return s.exchangeView
 	}
-	s.rates.asked.Store(askedRounds) // Start sampling, which also drops the stored totals of deleted exchanges.
+	s.rates.asked.Store(askedRounds) // Start sampling the rates. Sampling also drops the stored totals of deleted exchanges.
 	others := make(map[httpapi.QueueName]*httpapi.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
 	replies := s.askOthers(w, r, path)
@@ -105,7 +105,7 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string)
 }
 
 // shownExchange is like findExchange, but writes an error response if the exchange is missing or
-// the viewer may not see it.
+// the requesting user may not see it.
 func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (httpapi.Exchange, bool) {
 	if !s.checkVhost(w, r, args[0]) {
 		return httpapi.Exchange{}, false

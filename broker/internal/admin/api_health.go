@@ -51,8 +51,8 @@ func (s *Server) healthRoutes() []route {
 // object is a JSON object.
 type object = map[string]any
 
-// failed builds the result of a failed check. The argument "more" holds key/value pairs with
-// details. A check that passes returns nil, or an object without a "reason".
+// failed builds the result of a failed check. The arguments after the reason are key/value pairs
+// with details. A check that passes returns nil, or an object without the key "reason".
 func failed(reason string, more ...any) object {
 	answer := object{"reason": reason}
 	for pair := range slices.Chunk(more, 2) {

@@ -184,7 +184,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 			if !ok {
 				break
 			}
-			text := marshal(g.view(&d)) // Count the whole JSON: headers may be larger than the body.
+			text := marshal(g.view(&d)) // The size limit applies to the whole JSON, because headers may be larger than the body.
 			last, size = d.DeliveryTag, size+len(text)
 			got = append(got, text)
 		}

@@ -40,7 +40,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 		v.ExchangeTypes = append(v.ExchangeTypes, httpapi.ExchangeType{Name: kind, Enabled: true})
 	}
 	if viewer.has(monitoring) {
-		listeners := append([]httpapi.Listener{}, node.Listeners...) // addOthers appends to the list.
+		listeners := append([]httpapi.Listener{}, node.Listeners...) // Copy the list, because addOthers appends to it.
 		v.Node, v.Contexts, v.Listeners = node.Name, &[]httpapi.Context{}, &listeners
 	}
 	s.addOthers(w, r, &v)
@@ -59,7 +59,7 @@ func (s *Server) totals() figures.Totals {
 	return totals
 }
 
-// setQueues copies into t the totals that are sums over all queues.
+// setQueues copies into t only those totals that are sums over all queues.
 func setQueues(t *figures.Totals, from figures.Totals) {
 	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
 }
@@ -74,7 +74,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	for _, a := range s.askOthers(w, r, path) {
 		var other httpapi.Overview
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
-			v.ForgetRates() // That broker is up and its clients may be busy, so the rates are unknown.
+			v.ForgetRates() // That broker is up but gave no usable reply. Its clients may be busy, so the rates are unknown.
 			continue
 		}
 		s.rates.peers.take(wholeBroker, a.broker, asked, other.Totals())
@@ -83,7 +83,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 		v.Brokers = append(v.Brokers, a.broker)
 		v.ObjectTotals.Connections += other.ObjectTotals.Connections
 		v.ObjectTotals.Channels += other.ObjectTotals.Channels
-		if viewerOf(r).has(monitoring) { // For other viewers, s.narrow has already counted consumers cluster-wide.
+		if viewerOf(r).has(monitoring) { // For users without this right, s.narrow has already counted the consumers of all brokers.
 			v.ObjectTotals.Consumers += other.ObjectTotals.Consumers
 		}
 		if v.Listeners != nil && other.Listeners != nil {
@@ -93,9 +93,9 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	s.rates.peers.addTo(wholeBroker, v.Totals())
 }
 
-// narrow recounts the totals over only the objects that the viewer may see. It returns the rates at
-// which the visible queues' lengths change. As in RabbitMQ, the message counters still cover all
-// vhosts.
+// narrow recounts the totals, and includes only the objects that the requesting user may see. It
+// returns the rates at which the lengths of the visible queues change. As in RabbitMQ, the message
+// counters still cover all vhosts.
 func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.QueueTotals) {
 	source, mayAccess := s.config.Source, viewer.cachedMayAccess()
 	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes, totals.Queues, totals.Consumers = 0, 0, 0, 0, 0
@@ -197,7 +197,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 		badRequest(w, "[{key_missing,name}]") // RabbitMQ uses this text.
 		return
 	}
-	s.change(w, r, "cluster named over http", *body.Name, func(r *http.Request) (bool, error) {
+	s.change(w, r, "cluster name set over http", *body.Name, func(r *http.Request) (bool, error) {
 		_, err := s.keepParameter(r.Context(), topology.Parameter{Name: clusterNameParameter, Value: string(marshal(*body.Name))})
 		return false, err
 	})
@@ -221,7 +221,7 @@ func (s *Server) nothingToDo(w http.ResponseWriter, _ *http.Request, _ []string)
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// partsOfMemory lists RabbitMQ's memory categories. Tools reject a response that lacks one.
+// partsOfMemory lists RabbitMQ's memory categories. Tools reject a response that lacks any of them.
 const partsOfMemory = `connection_readers connection_writers connection_channels connection_other queue_procs
 	quorum_queue_procs stream_queue_procs stream_queue_replica_reader_procs stream_queue_coordinator_procs plugins
 	metadata_store other_proc metrics mgmt_db mnesia quorum_ets metadata_store_ets other_ets binary msg_index code atom

@@ -105,8 +105,9 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 	}
 }
 
-// mayChange reports whether the viewer may change p, and writes the error response if not. Only an
-// administrator may change limits and operator policies, the same rule as on their own routes.
+// mayChange reports whether the requesting user may change p, and writes the error response if not.
+// Only an administrator may change limits and operator policies. The dedicated routes for limits
+// and operator policies have the same rule.
 func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
@@ -186,7 +187,7 @@ func parameterPolicy(p *topology.Parameter) (wanted topology.Policy, problem str
 // parameterLimits parses the parameter as a vhost's limits.
 func parameterLimits(p *topology.Parameter) (change map[string]*int64, problem string) {
 	if p.Name != vhostLimitsName {
-		return nil, "the parameter with a vhost's limits is called " + vhostLimitsName
+		return nil, "the parameter that holds a vhost's limits must be named " + vhostLimitsName
 	}
 	values, ok := decodeLimits([]byte(p.Value))
 	if !ok {

@@ -47,10 +47,10 @@ func (at policyPath) has(p *topology.Policy) bool {
 	return p.Operator == at.operator && (at.vhost == "" || p.Vhost == at.vhost) && (at.name == "" || p.Name == at.name)
 }
 
-// what returns the kind of policy, for the log.
+// what returns the kind of policy, for use in log lines.
 func (at policyPath) what() string {
 	if at.operator {
-		return "operator's policy"
+		return "operator policy"
 	}
 	return "policy"
 }
@@ -93,8 +93,8 @@ func newPolicyRequest(p *topology.Policy) policyRequest {
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
-// policy returns the requested policy. If it is invalid, the result "problem" holds RabbitMQ's error
-// text.
+// policy returns the requested policy. If the policy is invalid, the second result is RabbitMQ's
+// error text.
 func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {

@@ -66,7 +66,7 @@ type userRequest struct {
 	Hash      *string `json:"password_hash"` // base64; "" for none
 	Algorithm string  `json:"hashing_algorithm"`
 	Tags      tagList `json:"tags"`
-	// Limits that the request omits stay unchanged, as in RabbitMQ.
+	// If the request omits a limit, that limit stays unchanged, as in RabbitMQ.
 	Limits json.RawMessage `json:"limits,omitempty"`
 }
 

@@ -35,8 +35,8 @@ func (s *Server) findVhost(name string) (topology.Vhost, bool) {
 	return list[i], true
 }
 
-// vhostViewer returns a function that builds a vhost's view. The counts of the queues are summed
-// only once, however often that function is called.
+// vhostViewer returns a function that builds a vhost's view. vhostViewer sums the counts of the
+// queues only once, no matter how often the returned function is called.
 func (s *Server) vhostViewer() func(*topology.Vhost) httpapi.Vhost {
 	sums := s.vhostSums()
 	recents, protected := s.rates.vhosts(), s.protectedVhosts()
@@ -88,8 +88,8 @@ func notNil[T any](list []T) []T {
 	return list
 }
 
-// checkVhost reports whether the vhost exists and the viewer may access it. If not, it responds
-// with 404 or 401.
+// checkVhost reports whether the vhost exists and the requesting user may access it. If not, it
+// responds with 404 or 401.
 func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
 	if _, ok := s.findVhost(name); !ok {
 		notFound(w)
@@ -124,7 +124,7 @@ func (v *vhostRequest) problem() string {
 	}
 	switch *v.QueueType {
 	case "", "classic", "quorum":
-	case "undefined": // RabbitMQ's word for no default.
+	case "undefined": // In RabbitMQ, this value means that the vhost has no default.
 		*v.QueueType = ""
 	default:
 		return "default_queue_type: want classic or quorum"
@@ -137,7 +137,7 @@ func (s *Server) wantedVhost(name string, r *vhostRequest) topology.Vhost {
 	v := topology.Vhost{Name: name, Description: r.Description, Tags: r.Tags.tags}
 	if r.QueueType != nil {
 		v.DefaultQueueType = *r.QueueType
-	} else if existing, ok := s.findVhost(name); ok { // Keep the existing type, as RabbitMQ does.
+	} else if existing, ok := s.findVhost(name); ok { // Keep the vhost's default queue type, as RabbitMQ does.
 		v.DefaultQueueType = existing.DefaultQueueType
 	}
 	return v

@@ -27,7 +27,7 @@ const (
 	oldAge = time.Hour
 	// nearLimitFraction is the fraction of its limit at which a queue is flagged with nearLimit.
 	nearLimitFraction = 0.9
-	// trendWindow is the period over which a queue's minimum length is taken.
+	// trendWindow is the length of the periods in which a trend records a queue's minimum length.
 	trendWindow = time.Minute
 )
 
@@ -49,7 +49,7 @@ func (s *queueSample) order() float64 {
 	return -float64(s.needs)*most - float64(min(s.ready+s.unacked, most-1))
 }
 
-// attentionOf returns the reasons that follow from a queue's current state, without history.
+// attentionOf returns the reasons that follow from a queue's current state. It ignores the history.
 func attentionOf(q *httpapi.Queue, now time.Time) (a attention) {
 	if q.State != "running" && q.State != "" {
 		a |= unavailable
@@ -80,8 +80,9 @@ func limitOf(q *httpapi.Queue, name string) float64 {
 	return limit
 }
 
-// trend detects a growing queue: its minimum length per minute has risen twice in a row. A queue
-// that fluctuates or is emptied now and then does not count as growing.
+// trend detects a growing queue. It records the queue's minimum length in each minute. The queue is
+// growing if this minimum has risen twice in a row. A queue that fluctuates or is emptied now and
+// then does not count as growing.
 type trend struct {
 	window int64     // the number of the current minute
 	lows   [4]uint64 // minimum lengths, current minute first

@@ -15,8 +15,9 @@ import (
 // realm appears in the browser's password dialogue.
 const realm = `Basic realm="MirrorMQ Management"`
 
-// authenticated attaches the viewer to a request with valid credentials and passes it to next. It
-// fails like RabbitMQ: an empty 401 for missing credentials, a JSON 401 for wrong ones.
+// authenticated returns a handler that checks a request's credentials. If they are valid, it attaches
+// the viewer (the logged-in user) to the request and calls the next handler. Like RabbitMQ, it
+// responds with an empty 401 to missing credentials, and with a JSON 401 to wrong credentials.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if token, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); given && s.isOperator(r, token) {
@@ -75,7 +76,8 @@ func askForLogin(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isOperator reports whether a request comes from this machine and carries the local token.
+// isOperator reports whether a request comes from this machine and carries the token from the data
+// directory.
 func (s *Server) isOperator(r *http.Request, token string) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || s.config.Token == "" || subtle.ConstantTimeCompare([]byte(token), []byte(s.config.Token)) == 0 {
@@ -87,7 +89,7 @@ func (s *Server) isOperator(r *http.Request, token string) bool {
 }
 
 // ownOrigin refuses cross-origin browser requests that could change state, because the browser
-// would attach the saved password. Other clients send no origin, and pass.
+// would attach the saved password to them. Other clients send no origin, so they are not refused.
 func ownOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

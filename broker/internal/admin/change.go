@@ -23,8 +23,9 @@ const changeTime = 5 * time.Second
 // maxRequest limits a request's body, in bytes. maxPublication is the limit for a publish.
 const maxRequest, maxPublication = 64 << 10, 1 << 20
 
-// decode parses the request's body as a JSON object. The body may be empty, and may be encoded as
-// an editor saves it (see savedtext). On failure decode writes the error response and returns false.
+// decode parses the request's body as a JSON object. The body may be empty, and may be in any of
+// the text editors' encodings that package savedtext reads. On failure decode writes the error
+// response and returns false.
 func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	return decodeUpTo(w, r, maxRequest, into)
 }
@@ -42,7 +43,7 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, most int64, into any) bo
 	var mistyped *json.UnmarshalTypeError
 	switch err := json.Unmarshal(text, into); {
 	case errors.As(err, &malformed), errors.As(err, &mistyped) && mistyped.Field == "":
-		badRequest(w, "not_json") // RabbitMQ's word, also for JSON that is not an object.
+		badRequest(w, "not_json") // RabbitMQ uses this text, even for valid JSON that is not an object.
 	case mistyped != nil:
 		badRequest(w, describeJSONError(mistyped))
 	case err != nil:
@@ -86,7 +87,7 @@ func jsonName(t reflect.Type) string {
 }
 
 // change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
-// 204 if f changed or deleted one. The argument "did" is the message that is logged on success.
+// 204 if f changed or deleted one. On success it logs the given message and the object's name.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -106,7 +107,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string
 // writeFailure maps an error from the Source to an HTTP response.
 func writeFailure(w http.ResponseWriter, err error) {
 	switch {
-	case err == httpapi.ErrNotFound: // The bare sentinel has no details.
+	case err == httpapi.ErrNotFound: // The error is not wrapped, so it has no details to report.
 		notFound(w)
 	case errors.Is(err, httpapi.ErrNotFound):
 		writeError(w, http.StatusNotFound, "Object Not Found", httpapi.Reason(err))

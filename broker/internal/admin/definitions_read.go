@@ -19,8 +19,8 @@ import (
 // MaxDefinitions is the maximum size of a definitions file, in bytes.
 const MaxDefinitions = 64 << 20
 
-// definedIn restricts an import to one vhost if its field "only" is set. The imported objects may
-// then omit their vhost.
+// definedIn can restrict an import to one vhost. In such an import, the objects may omit their
+// vhost.
 type definedIn struct {
 	vhost string
 	only  bool
@@ -71,7 +71,7 @@ func notDefinitions(text []byte, err error) error {
 	return fmt.Errorf("not_json: line %d, column %d: %w", line, column, err)
 }
 
-// definitionsReader reads the sections, and stops at the first error.
+// definitionsReader reads the sections of a definitions file, and stops at the first error.
 type definitionsReader struct {
 	definitions.File
 	sections map[string]json.RawMessage
@@ -79,7 +79,8 @@ type definitionsReader struct {
 	err      error
 }
 
-// eachDefined calls fn for each object of a section. fn returns why the object is invalid, or "".
+// eachDefined calls fn for each object of a section. The result of fn says why the object is
+// invalid, or is "" for a valid object.
 func eachDefined[T any](r *definitionsReader, section string, fn func(*T, definitions.Position) string) {
 	text := r.sections[section]
 	if r.err != nil || len(text) == 0 {
@@ -192,7 +193,8 @@ func (r *definitionsReader) readAccess() {
 	})
 }
 
-// addParameter adds a parameter, or the policy or limits that it encodes.
+// addParameter adds a parameter to the definitions. If the parameter encodes an operator policy or
+// a vhost's limits, addParameter adds the policy or the limits instead.
 func (r *definitionsReader) addParameter(p topology.Parameter, at definitions.Position) string {
 	if problem := parameterProblem(&p); problem != "" {
 		return problem

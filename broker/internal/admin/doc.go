@@ -12,20 +12,20 @@
 //
 //	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
 //	router.go   the table of API paths: one line for each resource and method
-//	auth.go     HTTP basic authentication in front of everything but health and metrics
+//	auth.go     HTTP basic authentication for all paths except health checks and metrics
 //	session.go  signed cookies, which browsers send instead of a password
-//	remote.go   the client's address, also behind a proxy
+//	remote.go   finds the client's address, even behind a proxy
 //	api_*.go    one file for each family of resources
 //	api_move_messages.go  the web page's "move messages" action, and retrying dead letters
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
 //	amqp_client.go  requests that run over AMQP, as the requesting user
 //	view_*.go   add rates and derived fields to objects
-//	forward.go  asks other brokers for their clients, and leaders for their messages
+//	forward.go  asks other brokers about their clients, and a queue's leader about its messages
 //	limiter.go  limits concurrent requests and unread responses
 //	list.go     paging and filtering, the same for every list
-//	fields.go   sorting lists by a field, and showing some fields only
+//	fields.go   sorts lists by a field, and limits responses to the requested fields
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"
-//	peer_totals.go  keeps the cluster's totals when other brokers stop
+//	peer_totals.go  keeps the cluster's totals from falling when other brokers stop
 //
 // To add a resource to the management API, write a handler and add a line to router.go. The web
 // page is in package page, and the metrics are in package metrics.

@@ -50,8 +50,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 	return v
 }
 
-// sorted sorts items by a field of their views. The sort is stable, and builds the view of every
-// item. If shouldAbort returns true, sorted gives up and returns false.
+// sorted sorts items by a field of their views. The sort is stable. To get the field, the function
+// builds the view of every item. If shouldAbort returns true, it gives up and returns false.
 func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {

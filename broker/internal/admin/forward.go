@@ -63,15 +63,15 @@ func writeRaw(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body)
 }
 
-// clientNames is a query flag. If it is set, the name filter also matches the names that clients
-// gave to their connections.
+// clientNames is a boolean query parameter. If it is true, the name filter also matches the names
+// that clients gave to their connections.
 const clientNames = "client_names"
 
 // givenNames lists the JSON paths of client-provided names in views.
 var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
-// writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
-// fields to sort on, and must end with the field that holds the item's name.
+// writeAll is like writeList, but merges the items of all brokers. The last arguments are the JSON
+// fields to sort on. The last of these fields must hold the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
 	others := s.askOthers(w, r, pathOf(r))
 	if len(others) == 0 && !isSet(r, clientNames) {
@@ -142,8 +142,8 @@ func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args 
 	return true
 }
 
-// watchLeader calls the function "lost" when the given broker becomes unreachable. That broker
-// will then send no reply, and another broker will soon be the leader.
+// watchLeader calls the callback when the given broker becomes unreachable. An unreachable broker
+// will send no reply, and another broker will soon be the leader.
 func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
 	ticker := time.NewTicker(leaderCheckInterval)
 	defer ticker.Stop()

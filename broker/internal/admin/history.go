@@ -17,7 +17,7 @@ import (
 var historySpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
 
 const (
-	// maxHistoryBytes limits the total history of all queues. See trim.
+	// maxHistoryBytes limits the total size of all queues' histories. See the function trim.
 	maxHistoryBytes = 64 << 20
 	// maxPoints limits the samples in one window. maxNumbers limits the history values in one
 	// response.
@@ -26,6 +26,7 @@ const (
 )
 
 // historyRow stores a queueSample: its counters, its ready and unacked counts, and a stale flag.
+// A sample is stale if the queue's leader did not answer, so that the counters are the last known ones.
 type historyRow [staleColumn + 1]uint64
 
 const staleColumn = 13
@@ -48,8 +49,8 @@ func (r *historyRow) sample() queueSample {
 	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
 }
 
-// sampleHistory is the history of a sampled object. The field "series" is nil until the object's
-// numbers change for the first time.
+// sampleHistory is the history of a sampled object. Its series is nil until the object's numbers
+// change for the first time.
 type sampleHistory struct {
 	since  int64 // the tick of the object's first sample
 	series *history.Series
@@ -67,14 +68,14 @@ func (p *sampleHistory) add(tick int64, r *rate[queueSample]) {
 		if slices.Equal(before[:staleColumn], now[:staleColumn]) {
 			return
 		}
-		before[staleColumn] = 0 // This row stands for all earlier samples.
+		before[staleColumn] = 0 // Clear the stale flag, because this row stands for all earlier samples.
 		p.series = history.NewSeries(historySpan, max(p.since, tick-historySpan.Every*historySpan.Long), before[:])
 	}
 	p.series.Add(historySpan, tick, now[:])
 }
 
 // trim drops the history of the least recently changed queues if the histories of all queues
-// together exceed "most" bytes.
+// together exceed the given number of bytes.
 func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
 	var kept []*sampleHistory
@@ -106,8 +107,8 @@ func (r *rates) clearHistory() {
 	r.mu.whole.sampleHistory = sampleHistory{since: r.mu.tick}
 }
 
-// window selects the samples that are younger than "age", at intervals of "incr". The zero value
-// selects nothing.
+// window selects samples from a history, by their maximum age and the interval between them. The
+// zero value selects nothing.
 type window struct{ age, incr time.Duration }
 
 // windows holds the requested windows for queue lengths and for message rates.
@@ -155,7 +156,7 @@ type recent struct {
 	lengths, counted []point
 }
 
-// recentOf returns the rate of s and its history within w. REQUIRES: mu held.
+// recentOf returns the rate of s and its history within the windows w. REQUIRES: mu held.
 func (r *rates) recentOf(s *sampled[queueSample], w windows) recent {
 	return recent{s.rate, r.points(s, w.lengths), r.points(s, w.rates)}
 }
@@ -194,7 +195,7 @@ func (r *recent) capacity(now *httpapi.Queue) float64 {
 	return free / 3
 }
 
-// stats returns the current counters (the argument "now") with their rates and history.
+// stats returns the given current counters together with their rates and history.
 func (r *recent) stats(now *figures.Counters) *httpapi.MessageStats {
 	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) figures.Counters { return q.Counters }), r.counted)
 	for _, c := range messageCounters {
@@ -205,7 +206,7 @@ func (r *recent) stats(now *figures.Counters) *httpapi.MessageStats {
 	return stats
 }
 
-// points returns the samples in a window, newest first. Their times are aligned across brokers.
+// points returns the samples in a window, newest first. All brokers use the same sample times.
 // REQUIRES: mu held.
 func (r *rates) points(s *sampled[queueSample], w window) []point {
 	if w.age == 0 {
@@ -217,7 +218,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	if s.series != nil {
 		first = max(first, r.mu.tick-historySpan.Every*historySpan.Long+1)
 	} else {
-		last[staleColumn] = 0 // This row stands for all samples.
+		last[staleColumn] = 0 // Clear the stale flag, because this row stands for all samples.
 	}
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest requested tick.

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// othersTime is the timeout for other brokers' replies. The response omits a broker that times
-	// out. Read requests then skip that broker for the duration silentTime, because a request that
-	// waits occupies one of the limiter's slots.
+	// othersTime is the timeout for other brokers' replies. If a broker times out, the response
+	// omits its data. Read requests then skip that broker until silentTime has passed, because a
+	// waiting request occupies one of the limiter's slots.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
 	// missingHeader lists the brokers whose data is missing from a response.
@@ -73,10 +73,10 @@ func (s *Server) Answer(text []byte) (found []byte) {
 type inquiry struct {
 	method string // GET if empty
 	path   string
-	// If "named" is set, each target broker's name is appended to the path.
+	// If this field is true, each target broker's name is appended to the path.
 	named bool
 	to    []string
-	// If "all" is set, even brokers that timed out recently are asked.
+	// If this field is true, the request is sent even to brokers that timed out recently.
 	all  bool
 	body json.RawMessage
 	time time.Duration // timeout; 0 means othersTime
@@ -98,7 +98,8 @@ func silentOf(replies []reply) (brokers []string) {
 	return brokers
 }
 
-// ask queries brokers concurrently. It lists the brokers that did not respond in missingHeader.
+// ask queries brokers concurrently. If some do not respond, it lists them in the response header
+// missingHeader.
 func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply {
 	if len(i.to) == 0 || ownOnly(r) {
 		return nil
@@ -135,7 +136,7 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	return replies
 }
 
-// others tracks which brokers have timed out.
+// others tracks which of the other brokers have timed out.
 type others struct {
 	mu     sync.Mutex
 	silent map[string]time.Time // time of the last timeout, by broker

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxConcurrentReads limits how many responses are built concurrently. Each costs memory and CPU in
-	// proportion to the number of queues. Other requests wait for up to slotTimeout; at most
-	// maxRequests may be pending per client address.
+	// maxConcurrentReads limits how many responses to read requests are built concurrently. Each
+	// costs memory and CPU in proportion to the number of queues. Further requests wait for up to
+	// slotTimeout. Each client address may have at most maxRequests pending requests.
 	maxConcurrentReads = 2
 	// maxConcurrentWaiting limits concurrent requests that wait for queues, such as publishes and
 	// gets. Each kind of request is counted separately.
@@ -24,13 +24,13 @@ const (
 	maxConcurrentImports = 2
 	maxRequests          = 32
 	slotTimeout          = 15 * time.Second
-	// maxUnread limits the bytes of responses that clients have not read yet. Above it, the oldest
-	// responses are aborted. A single response may be larger.
+	// maxUnread limits the bytes of responses that clients have not read yet. Above this limit, the
+	// oldest responses are aborted. A single response may be larger than the limit.
 	maxUnread = 64 << 20
 	// minCompressed is the size in bytes of the smallest response that is compressed.
 	minCompressed = 2 << 10
-	// A client must read answerPiece bytes within pieceTime, and the whole response within
-	// answerTime.
+	// A client must read each piece of answerPiece bytes within pieceTime, and the whole response
+	// within answerTime.
 	answerPiece = 64 << 10
 	pieceTime   = 10 * time.Second
 	answerTime  = time.Minute
@@ -73,7 +73,8 @@ type answer struct {
 	body   bytes.Buffer
 	waited time.Duration // time spent waiting for other brokers
 
-	// The field "out" controls the client's connection. limiter.mu guards "size" and "aborted".
+	// These fields are used while the response is sent. The controller belongs to the client's
+	// connection. limiter.mu guards the other two fields.
 	out     *http.ResponseController
 	size    int
 	aborted bool
@@ -113,7 +114,8 @@ func (s *limiter) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	}
 }
 
-// enter counts a request. It returns false if the host has too many pending requests.
+// enter counts a request as pending. It returns false if the client's address already has too many
+// pending requests.
 func (s *limiter) enter(host string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +162,7 @@ func (s *limiter) build(w http.ResponseWriter, r *http.Request, next http.Handle
 	return a
 }
 
-// compress gzips a long response. Lists of queues and connections shrink to a twentieth.
+// compress gzips a long response. Lists of queues and connections shrink to 1/20 of their size.
 func (a *answer) compress() {
 	if a.body.Len() < minCompressed || a.header.Get("Content-Encoding") != "" {
 		return
@@ -186,7 +188,7 @@ func (s *limiter) send(w http.ResponseWriter, a *answer) {
 	latest := time.Now().Add(answerTime)
 	for a.body.Len() > 0 && s.extend(a, latest) {
 		if _, err := w.Write(a.body.Next(answerPiece)); err != nil {
-			return // The client is gone, or reads nothing.
+			return // The client is gone, or has stopped reading.
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 const (
 	defaultPageSize = 100
 	maxPageSize     = 500
-	// maxFilter limits the regular expression of a name filter, in bytes and in steps (see package
-	// pattern). filterTime is the timeout for filtering and sorting a list.
+	// maxFilter limits the regular expression of a name filter, both in bytes and in steps (package
+	// pattern defines a step). filterTime is the timeout for filtering and sorting a list.
 	maxFilter  = 1000
 	filterTime = 5 * time.Second
 )
@@ -33,7 +33,7 @@ type page struct {
 // writeList responds with the views of items. The parameter ?sort orders them by a field, and
 // ?columns selects fields. With ?page=N (and optionally page_size, name and use_regex), the
 // response is one page of the items whose name matches, in RabbitMQ's envelope. writeList modifies
-// the slice "items".
+// the slice that it is given.
 func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V) {
 	writeUnsorted(w, r, items, nil, name, view)
 }
@@ -99,8 +99,8 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	wanted.write(w, show(filtered[first:last]), last-first, len(filtered), len(items))
 }
 
-// abortCheck returns a function that reports whether to give up at item i, because filterTime has
-// passed or the client is gone.
+// abortCheck returns a function that reports whether the caller should give up at item i. The caller
+// should give up once filterTime has passed or the client is gone.
 func abortCheck(r *http.Request) (shouldAbort func(i int) bool) {
 	latest := time.Now().Add(filterTime)
 	return func(i int) bool { return i%256 == 255 && (r.Context().Err() != nil || time.Now().After(latest)) }
@@ -135,7 +135,7 @@ func (p *wantedPage) pages(filtered int) int { return max(1, (filtered+p.size-1)
 // the error response.
 func (p *wantedPage) cut(w http.ResponseWriter, filtered int) (first, last int, ok bool) {
 	if pages := p.pages(filtered); p.number > pages {
-		writeError(w, http.StatusBadRequest, "page_out_of_range", "page out of range: there are "+strconv.Itoa(pages))
+		writeError(w, http.StatusBadRequest, "page_out_of_range", "page out of range: the number of pages is "+strconv.Itoa(pages))
 		return 0, 0, false
 	}
 	first = (p.number - 1) * p.size
@@ -150,7 +150,7 @@ func (p *wantedPage) write(w http.ResponseWriter, items any, shown, filtered, al
 }
 
 func tooSlow(w http.ResponseWriter) {
-	writeError(w, http.StatusServiceUnavailable, "timeout", "filtering or sorting the list took too long: simplify or omit name, and omit sort")
+	writeError(w, http.StatusServiceUnavailable, "timeout", "filtering or sorting the list took too long: simplify or omit the parameter ?name, and omit ?sort")
 }
 
 // views converts items to their views. It never returns nil, so that an empty list encodes as [].
@@ -162,7 +162,7 @@ func views[T, V any](items []T, view func(*T) V) []V {
 	return out
 }
 
-// filter keeps the items for which the function "wanted" returns true. It works in place.
+// filter keeps the items for which the callback returns true. It works in place.
 func filter[T any](items []T, wanted func(*T) bool) []T {
 	kept := items[:0]
 	for i := range items {

@@ -20,16 +20,17 @@ type peerTotals struct {
 // vhost is never empty.
 var wholeBroker = httpapi.QueueName{}
 
-// peerTotal holds numbers in the order of httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
+// peerTotal holds one broker's totals. They are in the same order as the result of
+// httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
 type peerTotal struct {
 	broker   string
-	received time.Time // when the last answer came
+	received time.Time // when the broker's last reply arrived
 	current  []uint64  // totals since the broker's last start
 	former   []uint64  // totals of the broker's earlier runs
 }
 
-// take records the totals of a broker's reply, and zeroes them in the reply. The argument "asked"
-// is the time at which the request was sent.
+// take records the totals of a broker's reply, and zeroes them in the reply. The time argument
+// says when the request was sent.
 func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// manyQueues is the queue count at which fetching all current counts becomes too slow. With that
-// many queues, pages are sorted by the last samples. The queues on a page still show current counts.
+// manyQueues is the number of queues at which it becomes too slow to fetch every queue's current
+// counts. With that many queues, the list is sorted by the latest samples. The queues on the
+// requested page still show current counts.
 const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and
@@ -80,7 +81,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	return true
 }
 
-// sampleKey is a sort key for queues: a number from the samples, or a text from the name.
+// sampleKey is a sort key for queues: either a number from a queue's samples, or the queue's name.
 type sampleKey struct {
 	number func(*rate[queueSample]) float64
 	text   func(*httpapi.QueueName) string
@@ -138,7 +139,7 @@ func counterNamed(name string) func(*figures.Counters) uint64 {
 	return nil
 }
 
-// needingAttention filters queues down to those needing attention.
+// needingAttention returns those of the given queues that may need an operator's attention.
 func (r *rates) needingAttention(queues []httpapi.QueueName) []httpapi.QueueName {
 	r.mu.Lock()
 	defer r.mu.Unlock()
