@@ -53,9 +53,10 @@ func (c *Client) LinkRestored(broker string) {
 }
 
 // Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
-// time, and checks the session after a pause. It fails overdue publishes with ErrPublishTimeout.
-// After GiveUp, it completes the pending requests. It reports whether the Client is idle. An idle
-// Client needs only one Tick per second, until the Client calls Config.RequestTick.
+// time. If this process was paused, Tick checks that the session has survived. It fails overdue
+// publishes with ErrPublishTimeout. After GiveUp, it completes the pending requests. It reports
+// whether the Client is idle. An idle Client needs only one Tick per second, until the Client calls
+// Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -93,8 +94,8 @@ func (c *Client) disconnect() {
 	c.RequestTick()
 }
 
-// connect returns the function that sends to a leader, or nil if this broker is named as the leader
-// but has no copy of the group. The function returns false if the message is lost.
+// connect returns the function that sends to a leader. That function returns false if the message
+// is lost. connect returns nil if this broker is named as the leader but has no copy of the group.
 func (c *Client) connect(leader string) func(*Message) bool {
 	if leader != c.Self {
 		return func(m *Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
@@ -113,8 +114,8 @@ func (c *Client) connect(leader string) func(*Message) bool {
 	}
 }
 
-// resume greets the leader and sends it the Client's state: consumers, unacked messages, and
-// pending submissions and calls.
+// resume sends MsgHello to the leader, followed by the Client's state: consumers, unacked messages,
+// and pending submissions and calls.
 // REQUIRES: mu held throughout, so that nothing is sent in between.
 func (c *Client) resume() {
 	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
@@ -164,7 +165,7 @@ func (c *Client) sendConsumers() {
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
 		if f.detached {
-			continue // Its unwritten messages are reported with its channel.
+			continue // Messages not yet written to this consumer are reported with its channel.
 		}
 		var held []entry.Range
 		switch ch := c.mu.channels[f.Channel]; {

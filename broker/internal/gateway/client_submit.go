@@ -10,15 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Submission is a list of ops that are applied as a unit, once. The Client owns it from Submit on,
-// and sends it to each new leader until it has a result.
+// Submission is a list of ops that are applied as a unit, once. After Submit, the Client owns the
+// submission and sends it to each new leader until a result arrives.
 type Submission struct {
 	// Ops are encoded with queue.Append… into a buffer from raftgroup.TakeOps. The Client puts the
 	// buffer back into the pool.
 	Ops []byte
-	// Settlements lists the messages that Ops settle or requeue. Both fields are sent in one Message.
-	// If they were sent separately, a crash of this broker in between could leave a message unacked
-	// with no channel.
+	// Settlements lists the messages that Ops settle or requeue. Settlements and Ops are sent in one
+	// Message. If they were sent separately, a crash of this broker in between could leave an unacked
+	// message that belongs to no channel.
 	Settlements []Settlement
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
@@ -26,7 +26,7 @@ type Submission struct {
 	// a goroutine of the broker and must not block.
 	Done func(raftgroup.Outcome)
 	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
-	// holds acks, or if no client learns its outcome. WantsConfirm is set if the submission holds
+	// holds acks, or if no client will be told the outcome. WantsConfirm is set if the submission holds
 	// publishes that must be nacked at the timeout, even with NoTimeout.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
@@ -125,7 +125,7 @@ func (c *Client) Writable(broker string) {
 	}
 }
 
-// The method "completed" handles the result of a submission, sent by the leader of the given term.
+// completed handles the result of a submission. The leader of the given term sent that result.
 func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused yet.
 		c.weaklyConfirmed(term, seq)
@@ -212,9 +212,10 @@ func (c *Client) trimUnconfirmed() {
 	}
 }
 
-// takeTimedOut returns the submissions that have waited for Timeout. Nothing times out while
-// results keep arriving, since the leader is then only slow. Acks never time out: a submission with
-// acks stays pending until it is applied, even if its publishes are nacked. REQUIRES: mu held.
+// takeTimedOut returns the submissions that have waited for at least c.Timeout. Nothing times out
+// while results keep arriving, since the leader is only slow in that case. Acks never time out: a
+// submission with acks stays pending until it is applied, even if its publishes are nacked.
+// REQUIRES: mu held.
 func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
 	if c.Timeout <= 0 {
 		return nil

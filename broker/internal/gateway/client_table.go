@@ -16,7 +16,7 @@ type (
 // table is a map with an index by channel, so that the cost of closing a channel does not depend on
 // the number of channels. The zero value is empty.
 type table[K cmp.Ordered, V interface{ channelID() queue.ChannelID }] struct {
-	all       map[K]V                            // Only put and remove change it.
+	all       map[K]V                            // Only the methods put and remove change this map.
 	byChannel map[queue.ChannelID]map[K]struct{} // Invariant: no set is empty.
 }
 

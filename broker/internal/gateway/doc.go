@@ -49,8 +49,8 @@
 //
 // All messages about a group carry Group and Term. The receiver ignores messages from other terms.
 // A call carries a number in Call. Its single answer is a MsgReply with the same number. Each kind
-// has a constructor that documents it. Values that have no field of their own are read with the
-// kind's reader method. These files have the constructors and readers:
+// of message is documented at its constructor. Values that have no field of their own are read with
+// a reader method for that kind. These files have the constructors and readers:
 //
 //	a session: greeting, submissions, deliveries, credit    message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go
@@ -67,14 +67,15 @@
 //     first), MsgResumed, and the calls that have no answer yet.
 //  3. The Server delivers nothing yet: it is recovering. It waits until the Client of
 //     every live broker has sent MsgResumed and their resubmissions are applied.
-//     It waits up to RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live one,
+//     It waits up to RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker,
 //     and SuspectTimeout for a previous leader that fell silent. While the log lists a session
-//     that has not resumed, the Server also waits for brokers that its own broker has not
-//     reached since it started.
+//     that has not resumed, the Server also waits for brokers that the Server's broker has not
+//     reached since startup.
 //  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
 //
-// A session that an earlier leader dismissed may still claim messages that other consumers have
-// received since. The Server examines that session's claims last, after the resubmissions of all
+// An earlier leader may have dismissed a session, that is, ended it and requeued its messages. The
+// session may still claim those messages, although other consumers have received them since. The
+// Server examines that session's claims last, after the resubmissions of all
 // other sessions are applied.
 //
 // # A link is broken
@@ -96,7 +97,7 @@
 // pause, so the broker also assumes a pause when its links to all other brokers break at once.
 //
 //  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
-//     received in an earlier epoch and have not written.
+//     received in an earlier epoch and have not yet written to their sockets.
 //  2. The Client asks whether its session has survived (client_pause.go). If not, the Client
 //     resumes, and reports the pause in MsgResumed.
 //  3. For such a resume the Server commits an entry, which proves that it still leads. Then it

@@ -10,7 +10,7 @@ type Handler interface {
 	// NoteSettled removes the messages that a submission settles from their channels. It is called
 	// before the loop gets the submission.
 	NoteSettled(*Session, *Message)
-	// AwaitRequeued pauses the consumers that requeue messages in a submission, until the requeue is
+	// AwaitRequeued pauses the consumers whose messages a submission requeues, until the requeue is
 	// applied. It is called once the loop has the submission.
 	AwaitRequeued(*Message)
 

@@ -8,8 +8,8 @@ import (
 
 const (
 	// MaxInlineBytes bounds the bodies in one MsgDeliver. Bodies are sent inline if the Client's
-	// broker has no copy of the group, the leader has them in memory, and the link has room. Other
-	// bodies are fetched before they are written.
+	// broker has no copy of the group, the leader has the bodies in memory, and the link has room.
+	// Other bodies are fetched before they are written to the consumer's socket.
 	MaxInlineBytes = 1 << 20
 	// maxKeptInline bounds the unwritten bodies that a Client keeps, in case consumers stop reading.
 	// Dropped bodies are fetched when needed.
@@ -18,8 +18,8 @@ const (
 	inlineOverhead = 256
 )
 
-// UpcomingBodies lists the bodies that a connection will write next, roughly in order. A fetch from
-// another broker uses it to read ahead.
+// UpcomingBodies lists the bodies that a connection will write next, roughly in order. The list is
+// used to read ahead when bodies are fetched from another broker.
 type UpcomingBodies interface {
 	Len() int
 	// At returns the location of the i-th body, or false if that delivery has none.

@@ -87,14 +87,15 @@ type Message struct {
 	Deliveries  []queue.Delivery
 	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
 
-	// The meaning of these fields depends on Kind. Only a kind's constructor and reader use them.
+	// The meaning of these fields depends on Kind. They are used only by the constructor and the
+	// reader methods of each kind.
 	seq, n, m, code uint64
 	quorum          int64
 	text            string
 	data            []byte
 	numbers         []uint64
 
-	// epoch is the epoch of Config.Pause in which the Client received the message. It is not encoded.
+	// epoch is the value of Config.Pause.Epoch when the Client received the message. It is not encoded.
 	epoch uint32
 	// local is the sender, if that is the Client on the leader's own broker. It is not encoded.
 	local *Client
@@ -110,7 +111,7 @@ const (
 var ErrMalformed = errors.New("broker: malformed message between brokers")
 
 // protocolVersion is the version of the encoding. Brokers with different versions can't communicate
-// at all, so a new Kind needs a format level instead (topology.FormatLevel).
+// at all. So do not raise it for a new Kind; add a format level instead (topology.FormatLevel).
 const protocolVersion = 5
 
 // Append appends the encoding of m to dst. All numbers are uvarints.

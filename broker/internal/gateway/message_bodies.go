@@ -8,9 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// This file has the constructors and readers of the messages that package bodies uses.
+// This file has the constructors and readers of the messages that the package "bodies" uses.
 
-// NewFetch requests bodies from a broker with a copy of the group. MsgFetched returns them concatenated.
+// NewFetch requests bodies from a broker with a copy of the group. MsgFetched returns the bodies,
+// concatenated.
 func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	m := &Message{Kind: MsgFetch, Group: g, Call: call}
 	for _, ref := range refs {
@@ -19,7 +20,7 @@ func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	return m
 }
 
-// Refs reads a MsgFetch. ok is false if it is malformed.
+// Refs reads a MsgFetch. ok is false if the message is malformed.
 func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 	for n := m.numbers; len(n) >= 3; n = n[3:] {
 		refs = append(refs, entry.Ref{Index: n[0], Offset: uint32(n[1]), Size: uint32(n[2])})
@@ -49,7 +50,8 @@ func (m *Message) CopyRequest() CopyRequest {
 }
 
 // NewPiece returns a MsgFetched or MsgCopied that carries one part of an answer. The part starts at
-// offset. total is the size of the whole answer, or 0 for a fetch, whose sender knows the size.
+// offset. total is the size of the whole answer. It is 0 in the answer to a MsgFetch, because the
+// requesting broker already knows the size.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
 	if request.Kind == MsgCopy {

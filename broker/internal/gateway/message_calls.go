@@ -56,8 +56,9 @@ func (m *Message) Err() error {
 }
 
 // NewAttach attaches a consumer. uncredited is the number of its deliveries that are not yet written
-// to the socket. held lists its unacked messages or, for a no-ack consumer, its unwritten messages. A
-// resuming Client sends MsgAttach with Call 0, and gets MsgCancelled if the attach fails.
+// to the socket. The argument held lists the consumer's unacked messages or, for a no-ack consumer,
+// its unwritten messages. A resuming Client sends MsgAttach with Call 0, and gets MsgCancelled if
+// the attach fails.
 func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
@@ -65,15 +66,15 @@ func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 // Uncredited reads a MsgAttach.
 func (m *Message) Uncredited() int { return int(m.n) }
 
-// NewAttachReply carries a consumer's rank. The leader also sends this reply, with Call 0, when the
-// rank changes.
+// NewAttachReply carries a consumer's precedence. The leader also sends this reply, with Call 0,
+// when the precedence changes.
 func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
 	m := NewReply(err)
 	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
 	return m
 }
 
-// NewDetach detaches a consumer. follows is true if the consumer follows its queue to another group.
+// NewDetach detaches a consumer. The flag is true if the consumer follows its queue to another group.
 func NewDetach(id queue.ConsumerID, follows bool) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
 }
@@ -104,7 +105,8 @@ func (m *Message) remaining() uint64 { return m.n }
 // NewClose closes a channel.
 func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Channel: id} }
 
-// NewDeadLetter rejects messages. It is answered once their dead letters are in their target queues.
+// NewDeadLetter rejects messages. The call is answered once their dead letters are in the target
+// queues.
 func NewDeadLetter(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
 	return &Message{Kind: MsgDeadLetter, Channel: id, Queue: q, Ranges: ranges}
 }
@@ -127,7 +129,7 @@ func (m *Message) Delete() (ifUnused, ifEmpty, deadLettered bool) {
 	return m.flag(0), m.flag(1), m.flag(2)
 }
 
-// NewRemovedReply answers a MsgPurge or MsgDelete with the number of ready messages that it removed.
+// NewRemovedReply answers a MsgPurge or MsgDelete with the number of ready messages that were removed.
 func NewRemovedReply(messages uint64) *Message { return &Message{Kind: MsgReply, n: messages} }
 func (m *Message) removed() uint64             { return m.n }
 
@@ -172,6 +174,6 @@ func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
 	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
 }
 
-// NewExpiriesReply has a number for each message: see Client.Expiries.
+// NewExpiriesReply answers a MsgExpiries with one number for each message: see Client.Expiries.
 func NewExpiriesReply(left []uint64) *Message { return &Message{Kind: MsgReply, numbers: left} }
 func (m *Message) expiries() []uint64         { return m.numbers }

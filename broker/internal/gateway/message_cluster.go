@@ -10,10 +10,11 @@ import (
 
 // Applied is a broker's progress in the topology's log, and its view of the cluster.
 type Applied struct {
-	// Index is the last entry that the broker has applied. Flushed is an index too: if a queue was
-	// relocated at or before it, the broker has no publish in flight to the queue's former group.
+	// Index is the index of the last entry that the broker has applied. Flushed is also an index: if a
+	// queue was relocated at or before Flushed, the broker has no publish in flight to the queue's
+	// former group.
 	Index, Flushed uint64
-	// Phase is the broker's cluster.Phase, and FormatLevel is the highest level that it can read.
+	// Phase is the broker's cluster.Phase. FormatLevel is the highest format level that it can read.
 	Phase, FormatLevel uint64
 	Copies, Groups     int
 }
@@ -56,8 +57,9 @@ func NewIncarnation(broker string, incarnation uint64) *Message {
 // Incarnation reads a MsgReplace or MsgIncarnation.
 func (m *Message) Incarnation() (broker string, incarnation uint64) { return m.text, m.seq }
 
-// NewStatus announces the sender's URLs for clients, its reason to block publishers, its clock in Unix
-// milliseconds, and its usage of limits: see cluster.Cluster.UseElsewhere.
+// NewStatus announces the sender's status: the URLs that clients can connect to, the reason why it
+// blocks publishers, its clock in Unix milliseconds, and its usage of limits (see
+// cluster.Cluster.UseElsewhere).
 func NewStatus(addresses []string, alarm string, sent int64, uses []uint64) *Message {
 	return &Message{Kind: MsgStatus, text: strings.Join(addresses, " "), data: []byte(alarm), seq: uint64(sent), numbers: uses}
 }

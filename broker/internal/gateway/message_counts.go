@@ -41,7 +41,7 @@ func NewCountNow(queues ...entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, numbers: convert[uint64](queues), n: flagBits(true), m: countFields}
 }
 
-// IsCountNow reports whether NewCountNow made m.
+// IsCountNow reports whether m was created by NewCountNow.
 func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 
 // NewCountReply carries the counts of queues. err is nil or queue.ErrNoQueue.

@@ -20,7 +20,8 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
 // NewResumed ends the Client's report of its state. paused is true if the Client's broker was paused.
-// The leader answers with a MsgReassigned for each refused claim, and then with a MsgResumed.
+// The leader answers with a MsgReassigned for each claim to unacked messages that it refuses, and
+// then with a MsgResumed.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }
@@ -59,7 +60,7 @@ func NewDeliver(deliveries []queue.Delivery, bodies [][]byte, results []Result) 
 }
 
 // NewCredit reports that n deliveries were written to a consumer's socket. For a no-ack consumer,
-// written lists their messages.
+// the last argument lists the messages of those deliveries.
 func NewCredit(id queue.ConsumerID, n int, written []entry.Range) *Message {
 	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, n: uint64(n), Ranges: written}
 }

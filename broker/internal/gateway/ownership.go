@@ -6,14 +6,14 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Ownership says whether a channel still owns a delivery that arrived before this broker was
-// paused.
+// Ownership says whether a channel still owns a delivery after a pause of this broker's process
+// (SIGSTOP, for example). During the pause, the leader may have given the message to another consumer.
 type Ownership uint8
 
 const (
 	Unknown    Ownership = iota // the leader has not answered yet
-	Owned                       // the channel has it
-	Reassigned                  // another channel has it, or it is back in its queue
+	Owned                       // the channel still has the message
+	Reassigned                  // another channel has the message, or the message is back in its queue
 )
 
 // OwnershipKey identifies a channel's unacked messages from one queue.
@@ -22,8 +22,9 @@ type OwnershipKey struct {
 	Queue   entry.QueueID
 }
 
-// OwnershipOf reports whether a channel still owns an unwritten delivery. arrived is the epoch of
-// Config.Pause in which the delivery arrived, and now is the current, later epoch.
+// OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket.
+// Each pause starts a new epoch of Config.Pause. The last two arguments are the epoch in which the
+// delivery arrived, and the current epoch, which is later.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,8 +39,8 @@ const maxRefusals = 16
 // and claims its channels' unacked messages. Each pause starts a new epoch.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
-	// partial holds the refusals received since the field epoch last changed, including those from
-	// resumes that the leader never fully answered. Each refusal keeps its own epoch. Example: the
+	// partial holds the refusals received since o.epoch last changed, even if the leader never finished
+	// answering the claims that they belong to. Each refusal keeps its own epoch. Example: the
 	// Client claims messages 1 and 2 in epoch 1. The leader refuses message 1, and then the broker is
 	// paused again. In epoch 2 the Client claims only message 2. Message 1 may have been delivered again
 	// in between, and the refusal from epoch 1 must not apply to that delivery.
@@ -84,7 +85,7 @@ func (o *ownerships) finish(epoch uint32) {
 	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
 }
 
-// of returns the ownership of a delivery from an earlier epoch.
+// The method "of" returns the ownership of a delivery from an earlier epoch.
 func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	if !o.known(now) {
 		return Unknown

@@ -12,8 +12,8 @@ const (
 	// SuspectTimeout replaces RecoveryTimeout for a previous leader that fell silent.
 	SuspectTimeout = 100 * time.Millisecond
 	// A broker counts as alive, however slow it is, if it was heard from within AliveTime. The leader
-	// waits up to MaxRecoveryTimeout for its session. An election starts only after the old leader was
-	// silent for at least AliveTime.
+	// waits up to MaxRecoveryTimeout for such a broker's session. An election starts only after the old
+	// leader was silent for at least AliveTime.
 	AliveTime          = 300 * time.Millisecond
 	MaxRecoveryTimeout = SuspendTimeout
 )
@@ -21,7 +21,8 @@ const (
 // recovery tracks the sessions that a new leader still waits for.
 type recovery struct {
 	awaited map[string]bool // names of the brokers whose sessions have not resumed
-	// neverReached lists the awaited brokers that this broker had not yet reached when it became leader.
+	// neverReached lists the awaited brokers that this broker had not yet reached when it became the
+	// leader.
 	neverReached []string
 	until        time.Time // when silent brokers are no longer awaited
 	// suspect is the previous leader, if it fell silent.
@@ -33,8 +34,8 @@ type recovery struct {
 
 // Suspect is called when this broker is elected because the previous leader fell silent. The Server
 // waits only SuspectTimeout for that broker's session. A live broker resumes at once, and waiting
-// longer for a dead one would stall all consumers. Lead is called later, once this broker has
-// applied the earlier commits.
+// longer for a dead broker would stall all consumers. Lead is called later, once this broker has
+// applied the entries that were committed in earlier terms.
 func (srv *Server) Suspect(broker string) {
 	srv.recovery.suspect, srv.recovery.suspectUntil = broker, srv.loop.Now().Add(SuspectTimeout)
 }
@@ -59,7 +60,8 @@ func (srv *Server) stopAwaiting(broker string) {
 }
 
 // Recovering reports whether deliveries must wait, for one of these reasons:
-//   - Another broker may have become leader, and the barrier is not committed yet.
+//   - Another broker may have become leader, and the barrier (an entry whose commit proves that this
+//     broker still leads) is not committed yet.
 //   - A session has not resumed, or its resubmissions are not applied yet. Without this wait, a
 //     message with a pending ack could go to another consumer, or an old requeue could take a
 //     message from its new consumer.
@@ -106,7 +108,8 @@ func (srv *Server) giveUpNeverReached() {
 	r.neverReached = nil
 }
 
-// alive reports whether a broker was heard from so recently that the leader still waits for its session.
+// alive reports whether a broker was heard from so recently that the leader still waits for that
+// broker's session.
 func (srv *Server) alive(broker string, now time.Time) bool {
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }
@@ -138,7 +141,8 @@ func (srv *Server) runDeferred() {
 }
 
 // othersResumed reports whether all awaited sessions are in the state "contesting": they have
-// resumed, but their claims are not decided yet. They then wait only for one another.
+// resumed, but their claims to unacked messages are not decided yet. In that case, the sessions wait
+// only for one another.
 func (srv *Server) othersResumed() bool {
 	srv.awaitingSessions()
 	for broker := range srv.recovery.awaited {

@@ -15,13 +15,13 @@ import (
 // when the submission is applied.
 type Result struct {
 	Seq    uint64
-	Index  uint64 // the entry that applied the submission; 0 if not applied
+	Index  uint64 // the index of the entry that holds the submission; 0 if it is not applied
 	failed string // why the submission was refused; "" if it was not
 	ops    []byte // the ops' results; the encoding depends on the kind of group
 }
 
-// newResult encodes an outcome. The topology's results carry only the name of a queue or exchange,
-// not its record.
+// newResult encodes an outcome. For an op of the topology group, the result carries only the name of
+// the queue or exchange, not its whole record.
 func newResult(seq uint64, o raftgroup.Outcome) Result {
 	r := Result{Seq: seq, Index: o.Index}
 	if o.Err != nil {

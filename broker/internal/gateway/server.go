@@ -45,7 +45,8 @@ type Peers interface {
 	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's copy of the group.
 	TellCommits(to string)
-	// HasMember reports whether a raft id is a member of the group, or whether its vote may still be needed.
+	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
+	// still be needed.
 	HasMember(id uint64) bool
 	// Needed returns the raft ids of this broker and of the other members that the group can't do without.
 	Needed() []uint64
@@ -61,7 +62,7 @@ func (noPeers) TellCommits(string)     {}
 func (noPeers) HasMember(uint64) bool  { return false }
 func (noPeers) Needed() []uint64       { return nil }
 
-// earlyMessage is a message that arrived after this broker was elected but before Lead.
+// earlyMessage is a message that arrived after this broker was elected but before Lead was called.
 type earlyMessage struct {
 	from string
 	send func(*Message) bool
@@ -69,8 +70,8 @@ type earlyMessage struct {
 }
 
 // NewServer returns a Server for a group without consumers on a single broker. Handle adds
-// consumers, and JoinCluster adds other brokers. living returns the reachable brokers that have
-// clients, including this one. A new leader waits for their sessions.
+// consumers, and JoinCluster adds other brokers. The function argument returns the reachable brokers
+// that have clients, including this broker. A new leader waits for the sessions of those brokers.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
 	return &Server{loop: l, group: group, handler: NoHandler{}, peers: noPeers{}, living: living}
 }
@@ -85,8 +86,8 @@ func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for a function f that handles m. A request for counts does not end the
-// loop's quiescence, because monitoring sends such a request every few seconds.
+// OnLoopFor is like OnLoop, for a function f that handles m. After a request for counts, an idle loop
+// stays idle (quiescent), because monitoring sends such a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() {
 		return srv.loop.CallReadOnly(f)
@@ -94,7 +95,7 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	return srv.loop.Call(f)
 }
 
-// Receive handles a message from a broker's Client. The function send sends a reply, and returns
+// Receive handles a message from a broker's Client. The function argument sends a reply, and returns
 // false if the reply is lost. That function must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
@@ -126,8 +127,8 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	}
 }
 
-// greeted opens a session. If the Client already has a session, then a message was lost or answered
-// late, and the new session resumes the old one.
+// greeted handles MsgHello: it opens a session. If the Client already has a session, then a message
+// was lost or answered late, and the new session resumes the old one.
 func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
 	earlier := srv.find(from)
@@ -202,10 +203,11 @@ func (srv *Server) suspend(s *Session) {
 	}
 }
 
-// BrokerLost dismisses the session of an unreachable broker. It first commits an entry, so that a
-// leader that is itself cut off dismisses no session. A broker that is reachable again by then
-// keeps its messages. If the commit took longer than SuspectTimeout, several links were broken and
-// the broker may be about to reconnect. The broker is then given AliveTime to resume its session.
+// BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry, so
+// that a leader that is itself cut off dismisses no session. A broker that is reachable again after
+// the commit keeps its messages. If the commit took longer than SuspectTimeout, several links were
+// broken and the broker may be about to reconnect. In that case, it gets AliveTime to resume its
+// session.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

@@ -28,8 +28,8 @@ type Session struct {
 
 	greeting uint64     // the number of the Client's MsgHello, which the answer to MsgResumed repeats
 	backlog  []*Message // messages received in the states "applying" and "contesting"
-	// claims holds a resuming session's deferred Messages: its first claim to deliveries that may have
-	// gone to other consumers, and all later Messages for the Handler.
+	// claims holds the Messages that are deferred while the session resumes. The first Message claims
+	// deliveries that may have gone to other consumers. All later Messages for the Handler follow it.
 	claims []*Message
 	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
@@ -81,7 +81,7 @@ func (s *Session) expired() bool {
 	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
 }
 
-// serve handles a message of a session that is resuming or ready.
+// serve handles a message while the session is in the state "resuming" or "ready".
 func (s *Session) serve(m *Message) {
 	srv := s.server
 	switch m.Kind {
@@ -98,7 +98,7 @@ func (s *Session) serve(m *Message) {
 		}
 		srv.loop.After(s.finishResume)
 	case MsgTransfer:
-		srv.loop.Flush() // Without the flush, Clients would have to resend lingering submissions to the next leader.
+		srv.loop.Flush() // Without the flush, Clients would have to resend delayed submissions to the next leader.
 		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
 	case MsgHasMember:
 		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
@@ -160,8 +160,8 @@ func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges [
 }
 
 // Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
-// more is sent until the Client has resumed. If sending went on, the leader could, for example,
-// mistake credit for later deliveries for credit for the lost deliveries.
+// more is sent until the Client has resumed. If sending continued, the Client could, for example,
+// give credit for later deliveries, and the leader would count that credit for the lost deliveries.
 func (s *Session) Send(m *Message) {
 	if s.gone() {
 		return
@@ -203,7 +203,7 @@ func (s *Session) submit(m *Message) {
 // with fewer copies than a commit needs) is reached.
 func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	switch {
-	case o.Err == raftgroup.ErrNotLeader: // The Client submits it again to the next leader.
+	case o.Err == raftgroup.ErrNotLeader: // The Client sends the submission again to the next leader.
 	case s.local != nil:
 		s.local.completed(s.term, seq, o)
 	default:
@@ -211,9 +211,9 @@ func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	}
 }
 
-// AfterReadIndex runs f once two things hold: it is confirmed that this broker was the leader at the
-// time of the call, and all earlier commits and submissions are applied. If the session is no longer
-// served by then, f is dropped and the Client retries.
+// AfterReadIndex runs f once two conditions hold: the group has confirmed that this broker was the
+// leader at the time of the call, and all earlier commits and submissions are applied. If the session
+// is no longer served by then, f is dropped and the Client retries.
 func (s *Session) AfterReadIndex(f func()) {
 	s.server.loop.AfterReadIndex(func() {
 		if s.Served() {

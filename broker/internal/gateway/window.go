@@ -11,8 +11,8 @@ const (
 // provides locking.
 type Window struct{ Bytes, Count int }
 
-// Fits reports whether a submission of size bytes may be sent now. If not, ask again after
-// Remove.
+// Fits reports whether a submission of the given size in bytes may be sent now. If not, ask again
+// after a call of Remove.
 func (w *Window) Fits(size int) bool {
 	return w.Count == 0 || w.Count < MaxInFlightCount && w.Bytes+size <= MaxInFlightBytes
 }

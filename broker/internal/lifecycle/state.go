@@ -29,7 +29,7 @@ type State struct {
 	notReadyReason atomic.Pointer[string]
 	cluster        atomic.Pointer[cluster.Cluster]
 
-	// healthy ends when the broker fails. Its cause is the first fatal error.
+	// The context "healthy" ends when the broker fails. Its cause is the first fatal error.
 	healthy  context.Context
 	fail     context.CancelCauseFunc
 	failOnce sync.Once
@@ -61,7 +61,7 @@ func (s *State) Spawn(f func()) bool {
 	return true
 }
 
-// Run spawns a function that returns when its context ends.
+// Run calls Spawn for a function f that returns when its context ends.
 func (s *State) Run(f func(context.Context)) { s.Spawn(func() { f(s.context) }) }
 
 // Cancel ends the broker's context.
@@ -109,7 +109,8 @@ func (s *State) Failure() error { return context.Cause(s.healthy) }
 // Failed returns a channel that receives the fatal error once. It is meant for the broker's owner.
 func (s *State) Failed() <-chan error { return s.failed }
 
-// OnFailure calls f with the fatal error, unless stop is called first.
+// OnFailure calls f when the broker fails, and passes the fatal error. The returned function cancels
+// that call if it has not started yet.
 func (s *State) OnFailure(f func(error)) (stop func() bool) {
 	return context.AfterFunc(s.healthy, func() { f(s.Failure()) })
 }

@@ -8,29 +8,30 @@ import (
 )
 
 const (
-	// filesOfLog is the maximum number of file descriptors that the log, the directory and the
+	// filesOfLog is the maximum number of file descriptors that the log, the data directory and the
 	// listeners use. filesOfPeer is the maximum for the links to one other broker.
 	filesOfLog, filesOfPeer = 192, 32
 	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
 	// fewestByMemory is the number of connections that is allowed even with very little memory.
 	fewestByMemory = 1024
-	// maxHTTPSockets exceeds the number of sockets that the HTTP server keeps, so that the server can
-	// choose which ones to close.
+	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open, so that the
+	// server can choose which sockets to close.
 	maxHTTPSockets = 272
 )
 
 // Limits says how many sockets clients may have open.
 type Limits struct {
 	Connections int // AMQP connections that have logged in
-	AMQP        int // connections, plus AMQP sockets that are opening or closing
+	AMQP        int // Connections, plus AMQP sockets that are opening or closing
 	HTTP        int
 }
 
-// ShareFiles divides this process's file descriptors among its log, its peers and its clients. memory
-// is the broker's memory limit in bytes. wanted is the configured number of connections, or 0.
+// ShareFiles divides this process's file descriptors among its log, its peers and its clients. The
+// last two arguments are the broker's memory limit in bytes, and the configured maximum number of
+// connections (0 if none is configured).
 func ShareFiles(peers int, memory int64, wanted int) (Limits, error) {
-	const usualLimit = 1024 // for systems that don't report one
+	const usualLimit = 1024 // for systems that don't report a limit
 	return shareFiles(cmp.Or(uint64(max(machine.FileLimit(), 0)), usualLimit), peers, memory, wanted)
 }
 

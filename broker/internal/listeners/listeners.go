@@ -150,8 +150,8 @@ func (s *Set) ResumeAMQP() error {
 	return nil
 }
 
-// Advertised returns the URLs at which clients reach the AMQP listeners. backbone is the address at
-// which other brokers reach this one, or "".
+// Advertised returns the URLs at which clients reach the AMQP listeners. The argument is the address
+// at which other brokers reach this broker, or "".
 func (s *Set) Advertised(backbone string) []string {
 	plain, secure := s.config.AdvertiseAMQP, s.config.AdvertiseAMQPS
 	if plain != "-" {
@@ -160,8 +160,8 @@ func (s *Set) Advertised(backbone string) []string {
 	return append(s.advertised(AMQP, plain, backbone), s.advertised(AMQPS, secure, backbone)...)
 }
 
-// advertised returns at most one URL. It uses the first of these that is not a wildcard: wanted
-// (HOST or HOST:PORT), the listener's address, the backbone's host.
+// advertised returns at most one URL. It uses the first of these addresses that is not a wildcard:
+// the address that the caller wants (HOST or HOST:PORT), the listener's address, the backbone's host.
 func (s *Set) advertised(kind Kind, wanted, backbone string) []string {
 	if s.Addr(kind) == nil || wanted == "-" {
 		return nil

@@ -46,7 +46,7 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// backupError marks the error for a damaged backup as invalid input.
+// backupError wraps err in httpapi.ErrInvalid if err reports a damaged backup.
 func backupError(err error) error {
 	damaged := backup.IsFault(err)
 	if errors.Is(err, backups.ErrStopped) { // Keep only the text: a wrapped ErrRefused would promise that nothing has changed.

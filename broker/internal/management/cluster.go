@@ -145,8 +145,8 @@ func memberOf(members *topology.Members, name string) (number uint64, state stri
 	return 0, "", false
 }
 
-// Transfer implements admin.Source. It works on every broker, because it asks the leader through the
-// gateway.
+// Transfer implements admin.Source. It works on every broker, because it sends the request to the
+// leader through the gateway.
 func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	if err := s.notServing(); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, gateway.ErrOneCopy)
 	case !s.Layout.HasCopy(to, w.Group):
-		return fmt.Errorf("%w: %s has no copy of group %d; %s do", httpapi.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
+		return fmt.Errorf("%w: %s has no copy of group %d; the copies are on %s", httpapi.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
@@ -173,8 +173,8 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	return nil
 }
 
-// Replace implements admin.Source. It returns once the new broker has joined all of its groups, as
-// far as this broker knows them. It does not wait for the data to be copied.
+// Replace implements admin.Source. It returns once the new broker has joined all of its groups that
+// this broker knows about. Replace does not wait for the data to be copied.
 func (s *Source) Replace(ctx context.Context, name string) error {
 	if err := s.notServing(); err != nil {
 		return err

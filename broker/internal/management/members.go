@@ -120,8 +120,8 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	return err
 }
 
-// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. A group without a
-// majority has no leader, and only a leader can add new copies.
+// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. A group that
+// has no majority would be lost, because it has no leader, and only a leader can add new copies.
 func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	if name == s.Name || s.Membership.Trusted(name) {
 		return nil

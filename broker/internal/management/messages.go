@@ -43,8 +43,8 @@ func (s *Source) Browse(ctx context.Context, user string, queue httpapi.QueueNam
 }
 
 // MoveMessages implements admin.Messages. Like an AMQP client, the user needs permission to read
-// from the queue and to write to the default exchange. Package messages checks the exchange and the
-// key of each retried message.
+// from the queue and to write to the default exchange. The package "messages" checks the exchange and
+// the routing key of each retried message.
 func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messages.Moved, err error) {
 	if _, err := s.readable(m.User, m.Vhost, m.From); err != nil {
 		return moved, err
@@ -65,7 +65,7 @@ func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messa
 	return moved, messagesError(err)
 }
 
-// messagesError explains the errors that a change of leader causes.
+// messagesError replaces an error that is caused by a change of leader with a clearer error.
 func messagesError(err error) error {
 	if errors.Is(err, messages.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
 		return errors.New("another broker has become the queue's leader: try again")

@@ -102,7 +102,8 @@ func (s *Source) Holders(vhost, name string) []httpapi.Holder {
 	return s.server.HoldersOf(record.ID)
 }
 
-// describe returns the queues with their counts. The totals survive leader changes.
+// describe returns the queues with their counts. The running totals, such as the number of acks,
+// survive leader changes.
 func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Membership.Living())
@@ -113,8 +114,8 @@ func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	})
 }
 
-// describeWith is like describe, but gets the counts from the function count. It calls that function
-// once per group, concurrently.
+// describeWith is like describe, but gets the counts from its function argument. It calls that
+// function once per group, concurrently.
 func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []httpapi.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
@@ -233,8 +234,8 @@ func stateOf(leader string, members, living []string) string {
 	return "down"
 }
 
-// counts returns the counts of queues from their group's leader, and the leader's term. The term is
-// 0 if no leader answered, or if the term changed during the call.
+// The method "counts" asks the group's leader for the counts of queues, and also returns the leader's
+// term. The term is 0 if no leader answered, or if the term changed during the call.
 func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
 	leader, _ := s.home(id)
 	w := s.Gateways.Get(id)
@@ -255,7 +256,7 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 }
 
 // ownCounts is like counts, but reads this broker's copy. A mirror knows how many messages there
-// are, but not which are unacked. Without a copy all counts are zero.
+// are, but not which are unacked. If this broker has no copy, all counts are zero.
 func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
 	type reading struct {
 		counts []gateway.QueueCounts

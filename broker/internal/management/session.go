@@ -24,8 +24,8 @@ func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err e
 	return key, err
 }
 
-// EndSessions implements admin.Authenticator. It does nothing while the cluster may have a broker
-// of release 0.2.0.
+// EndSessions implements admin.Authenticator. It does nothing as long as a broker in the cluster may
+// still run version 0.2.0.
 func (s *Source) EndSessions(ctx context.Context, user string) error {
 	if s.Metadata.FormatLevel() < topology.SessionEpochLevel {
 		return nil

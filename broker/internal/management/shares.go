@@ -75,7 +75,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 }
 
 // copiesOn counts the queue groups that a broker has a copy of. While a group is being rebalanced,
-// its copies are counted on the brokers that had them before.
+// its copies are counted on the brokers that had them before the rebalance.
 func copiesOn(m *topology.Members, number uint64) (copies int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers

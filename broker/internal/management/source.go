@@ -66,8 +66,9 @@ type Components struct {
 	Messages    *messages.Store
 }
 
-// Source implements admin.Source and admin.Authenticator. HTTP is served while the broker starts,
-// so methods must not use Components before Open is called, or the field server before Serve is called.
+// Source implements admin.Source and admin.Authenticator. HTTP is served while the broker starts, so
+// methods must not use Components before Open is called, and must not use s.server before Serve is
+// called.
 type Source struct {
 	Config
 	Components
@@ -112,7 +113,7 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 	return err
 }
 
-var errStarting = errors.New("the broker starts or stops")
+var errStarting = errors.New("the broker is starting or stopping")
 
 // notServing returns why the broker does not serve clients, or nil if it does.
 func (s *Source) notServing() error {
@@ -122,7 +123,7 @@ func (s *Source) notServing() error {
 	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
-// Healthy implements admin.Source. The methods below and in the other files implement it too.
+// Healthy implements admin.Source, like the methods below and in the other files of this package.
 func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {
@@ -160,7 +161,8 @@ func (s *Source) topology(f func(*topology.State)) {
 	}
 }
 
-// read returns the result of get, or the zero value while the broker starts.
+// read calls its function argument on the topology and returns the result. It returns the zero value
+// while the broker starts.
 func read[T any](s *Source, get func(*topology.State) T) (result T) {
 	s.topology(func(state *topology.State) { result = get(state) })
 	return result

@@ -56,10 +56,10 @@ func (m *Member) openCopy(id entry.GroupID) error {
 	return err
 }
 
-// closeCopy drops this broker's copy of a group after another broker has taken the copy over. Dropping
-// it discards acked entries, so the group must no longer count on the copy. closeCopy therefore first
-// stops acking entries, and then asks the leader to confirm that this broker is not a member. If the
-// leader does not confirm that, closeCopy reopens the copy.
+// closeCopy drops this broker's copy of a group after another broker has taken the copy over. That
+// discards entries that this broker has acked, so the group must no longer count on the copy.
+// closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
+// is not a member. If the leader does not confirm that, closeCopy reopens the copy.
 func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
 	if err := m.persistMembers(); err != nil { // With the old members on disk, the next start would reopen the copy.
 		return err

@@ -1,6 +1,6 @@
-// Package membership manages one broker's membership in its cluster, from joining to removal. Package
-// cluster decides what the members should be, and package metadata replicates them. This package
-// requests changes and carries out their local effects.
+// Package membership manages one broker's membership in its cluster, from joining to removal. The
+// package "cluster" decides what the member list should be, and the package "metadata" replicates that
+// list. This package requests changes and carries out their local effects.
 //
 //	link.go         connecting, announcing the address, opening a standalone broker to others
 //	join.go         the join request, and the answer to it

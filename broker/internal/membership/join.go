@@ -33,8 +33,8 @@ type joinRequest struct {
 	// At lists the addresses at which the sender looks for the cluster. These addresses distinguish
 	// clusters that share external NATS servers.
 	At []string `json:"at"`
-	// Member is the raft id of a broker that only asks whether it was removed. If it is set, all
-	// other fields except Name are ignored.
+	// Member is set if the sender does not want to join, but only asks whether it was removed. It holds
+	// the sender's raft id. In that case, all other fields except Name are ignored.
 	Member uint64 `json:"member,omitempty"`
 }
 
@@ -112,18 +112,18 @@ func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 		return nil, errNotForThisBroker
 	}
 	if level := m.Metadata.FormatLevel(); r.Level < level {
-		return nil, fmt.Errorf("it reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
+		return nil, fmt.Errorf("the joining broker reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
 	}
 	if !ValidName(r.Name) || r.Identity == 0 {
 		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
 	}
 	if _, _, err := net.SplitHostPort(r.Backbone); err != nil {
-		return nil, fmt.Errorf("its backbone: %w", err)
+		return nil, fmt.Errorf("the joining broker's backbone address: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for r.Name == m.name || m.Cluster.Trusted(r.Name) {
-		// A removed broker with the same name will stop soon, so wait for it.
+		// A removed broker with the same name will stop soon, so wait until it has stopped.
 		if slices.Contains(m.Layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 		}

@@ -19,8 +19,8 @@ import (
 // MinSecret is the minimum length that a new cluster's secret should have, in bytes.
 const MinSecret = 16
 
-// Link holds the settings with which this broker reaches the others. Joining a cluster and opening
-// a standalone broker change them.
+// Link holds the settings with which this broker reaches the other brokers. The settings change when
+// this broker joins a cluster, or when a standalone broker is opened so that others can join it.
 type Link struct {
 	data       string
 	config     atomic.Pointer[backbone.Config]
@@ -31,7 +31,7 @@ type Link struct {
 func NewLink(data string, c backbone.Config) *Link {
 	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
 		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
-			"characters", len(c.Secret), "better", MinSecret)
+			"characters", len(c.Secret), "recommended", MinSecret)
 	}
 	l := &Link{data: data}
 	l.nextSecret.Store("")
@@ -43,7 +43,7 @@ func NewLink(data string, c backbone.Config) *Link {
 // Config returns the current settings.
 func (l *Link) Config() backbone.Config { return *l.config.Load() }
 
-// AcceptSecret lets other brokers log in with the secret "next" as well as with this broker's own.
+// AcceptSecret lets other brokers log in with the given secret as well as with this broker's own.
 func (l *Link) AcceptSecret(next string) {
 	if next == l.Config().Secret {
 		next = ""
@@ -55,7 +55,7 @@ func (l *Link) AcceptSecret(next string) {
 
 // Connect starts the links to the other brokers. REQUIRES: the groups are open.
 func (m *Member) Connect(ctx context.Context) error {
-	m.Life.SetNotReady("this broker has yet to listen for the others")
+	m.Life.SetNotReady("this broker is not yet listening for the other brokers")
 	m.Cluster.WarnIfNotMember()
 	if err := m.Cluster.Start(ctx); err != nil {
 		return err
@@ -68,8 +68,8 @@ func (m *Member) Connect(ctx context.Context) error {
 	return nil
 }
 
-// Open lets other brokers join this single broker, and persists the settings for the next
-// start. "clients" holds the URLs to advertise to clients from now on.
+// Open lets other brokers join this standalone broker, and persists the settings for the next
+// start. The last argument holds the URLs to advertise to clients from now on.
 func (m *Member) Open(ctx context.Context, o httpapi.Opening, clients []string) error {
 	_, _, err := net.SplitHostPort(o.Backbone)
 	switch {

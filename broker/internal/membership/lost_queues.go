@@ -14,7 +14,7 @@ import (
 
 const (
 	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are
-	// deleted. There is no grace period if its process is known to have exited.
+	// deleted. There is no grace period if the broker's process is known to have exited.
 	memoryQueueGrace = 2 * time.Second
 	// deleteTimeout is how long the topology's leader waits for such a deletion before it checks
 	// whether the broker is back.
@@ -24,12 +24,13 @@ const (
 )
 
 // DeleteMemoryQueues deletes the in-memory queues of an unreachable broker, and ends the pending
-// requests for them. It stops if the broker comes back, so a broker that was briefly cut off keeps
-// its queues.
+// requests for them. The method returns if the broker comes back, so a broker that was briefly cut off
+// keeps its queues.
 //
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own
 // link. Nothing is deleted while some broker still reaches the lost one. Nothing is deleted without a
-// majority either: the deletion would commit only when the brokers are back, with their queues.
+// majority either: the deletion would commit only after the missing brokers had returned, and those
+// brokers would still have their queues.
 func (m *Member) DeleteMemoryQueues(name string) {
 	for lost, gone := time.Now(), false; !m.Cluster.Trusted(name); {
 		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the broker may reconnect just after the others.

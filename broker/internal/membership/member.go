@@ -66,12 +66,12 @@ func (m *Member) Wake() {
 	}
 }
 
-// errParting means that the members can't be persisted yet. Persisting them now would make a
-// removed broker unreachable after a restart.
+// errParting means that the members can't be persisted yet. If they were persisted now, this broker
+// could not reach a removed broker after a restart.
 var errParting = errors.New("the vote of a broker that was removed may still be needed")
 
 // persistMembers persists the members for the next start. It keeps the old list while a removed
-// broker's vote may be needed, because that broker must still be able to restart and be reached.
+// broker's vote may be needed, because that broker must remain able to restart and to be reached.
 func (m *Member) persistMembers() error {
 	members := m.Layout.Members()
 	if m.Cluster.Parting() {

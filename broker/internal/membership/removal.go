@@ -15,12 +15,12 @@ import (
 )
 
 // removalInterval is how often a cut-off broker asks whether it was removed. A broker that was away
-// during its removal doesn't know about it, and the others no longer talk to it.
+// during its removal doesn't know that it was removed, and the other brokers no longer talk to it.
 const removalInterval = 3 * time.Second
 
 // WatchRemoval stops this broker if it was removed from its cluster while it was away. The first
 // check runs immediately, because a majority of an abandoned cluster could come back together and
-// serve clients again. The function "ask" passes a request to Member.Answer on another broker, and
+// serve clients again. The function argument passes a request to Member.Answer on another broker, and
 // returns nil if no broker replies.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
@@ -59,7 +59,7 @@ func (m *Member) askOthers(request []byte) []byte {
 }
 
 // hasRemoved answers whether the broker with the given raft id was removed and no longer votes in
-// the topology's group. It returns errNotForThisBroker if the id is unknown or still a member.
+// the topology's group. It returns errNotForThisBroker if the id is unknown or belongs to a member.
 func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, err error) {
 	members := m.Metadata.Members()
 	if members == nil || members.OwnerOf(id) == nil {

@@ -15,12 +15,12 @@ const (
 	// publisher is the user name under which groups deduplicate moved messages, regardless of which
 	// user moves them.
 	publisher = "mirrormq move"
-	// sequences is how many message ids share one producer name. It is less than a group's
-	// deduplication window.
+	// The constant "sequences" is the number of message ids that share one producer name. It is less
+	// than a group's deduplication window.
 	sequences = queue.ProducerWindow / 2
 )
 
-// letter is a message with the queue that it goes to.
+// letter is a message together with its target queue.
 type letter struct {
 	id            entry.MessageID // the message's id in its source queue
 	to            *topology.Queue
@@ -29,8 +29,9 @@ type letter struct {
 	body          []byte
 }
 
-// letterTo addresses a message to the queue "to". If "to" is nil, it uses the queue from which the
-// message was last dead-lettered. It returns nil if the message can't go there.
+// letterTo addresses a message to the given target queue. If that queue is nil, the target is the
+// queue from which the message was last dead-lettered. letterTo returns nil if the message can't be
+// moved to the target.
 func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	l := &letter{to: to, exchange: c.Exchange, key: c.RoutingKey, properties: c.Properties, body: c.Body}
 	var p amqp.Properties

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// confirmTime is how long a caller waits for messages in flight. After that they keep moving in
-	// the background.
+	// confirmTime is how long a caller waits for messages in flight. After that time, the move continues
+	// in the background.
 	confirmTime = 10 * time.Second
 	// maxBatch is how many messages are moved together.
 	maxBatch = 1024
@@ -44,8 +44,9 @@ type Moved struct {
 	Part
 	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// WithoutQueue counts messages without a target queue; they stay in the source queue. Refused counts
-	// messages whose target queue was full; they stay too, unless the target queue dead-lettered them.
+	// WithoutQueue counts messages that have no target queue. They stay in the source queue. Refused
+	// counts messages whose target queue was full. They also stay in the source queue, unless the target
+	// queue dead-lettered them.
 	WithoutQueue, Refused int
 }
 
@@ -99,7 +100,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	}
 }
 
-// selected returns the ids of the next messages to move.
+// The method "selected" returns the ids of the next messages to move.
 func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topology.Queue, move Move, done *Moved) (ids []entry.Range, err error) {
 	if len(move.IDs) > 0 {
 		for _, id := range move.IDs {
@@ -132,7 +133,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 	return ids, err
 }
 
-// without returns the ids in ranges that are not in others.
+// The function "without" returns the ids that are in the first list but not in the second.
 func without(ranges, others []entry.Range) (left []entry.Range) {
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last; id++ {

@@ -21,13 +21,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// moveJob moves a set of claimed messages. It runs to completion even if the caller leaves. If it
-// stopped early, consumers could get messages that are still in flight to their target queues.
+// moveJob moves a set of claimed messages, which consumers can't get during the move. The job runs to
+// completion even if the caller stops waiting. If the job stopped early, consumers could get messages
+// that are still in flight to their target queues.
 type moveJob struct {
 	*Store
 	user     string // see Move.User
 	group    *queuegroup.Group
-	from, to *topology.Queue // "to" is nil if each message goes back to the queue that dead-lettered it
+	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
 	term     uint64 // the term in which the messages were claimed
 	died     int    // messages that a full target queue dead-lettered
@@ -37,14 +38,14 @@ type moveJob struct {
 // result is the outcome of a moveJob.
 type result struct {
 	moved, homeless, refused int
-	next                     entry.MessageID // the last message handled if the size limit cut the job short; else 0
+	next                     entry.MessageID // the last message handled, if the size limit ended the job early; otherwise 0
 	err                      error
 }
 
 // batch holds the messages for one group.
 type batch struct {
 	submission gateway.Submission
-	letters    []*letter // one for each op, without contents
+	letters    []*letter // one for each op; only the id and the target queue are set
 }
 
 // errStops is returned when the broker stops while messages are in flight. After that, the broker
@@ -133,8 +134,8 @@ func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (remova
 	return removable, nil
 }
 
-// exists reports whether a queue still exists in its group after all earlier submissions. A message
-// sent to a deleted queue was not stored.
+// exists reports whether a queue still exists in its group once all earlier submissions are applied.
+// If the queue was deleted, the messages that were sent to it were not stored.
 func (j *moveJob) exists(q *topology.Queue) (bool, error) {
 	ctx, cancel := context.WithTimeout(j.Context, confirmTime)
 	defer cancel()
@@ -196,9 +197,9 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 }
 
 // checkRetry checks a retried message: one that goes back to the queue that dead-lettered it. It returns
-// httpapi.ErrForbidden unless the user may publish with the message's exchange and routing key. Both
-// come from x-death, which any publisher can write. A message that moves to a named queue keeps its
-// exchange and key, and is not checked.
+// httpapi.ErrForbidden unless the user may publish with the message's exchange and routing key. The
+// check is needed because both values come from the x-death header, which any publisher can write. A
+// message that moves to a named queue keeps its exchange and key, and is not checked.
 func (j *moveJob) checkRetry(l *letter) error {
 	if j.to != nil || j.user == "" {
 		return nil

@@ -1,9 +1,9 @@
 // Package messages lets operators browse single messages without changing them, and move them to
 // other queues.
 //
-// The leader of the queue's group does both, for one part of the queue per request. The caller
-// continues where the last answer ended, on whichever broker is the leader by then. Brokers keep no
-// state between requests.
+// The leader of the queue's group both browses and moves. Each request covers one part of the queue.
+// The caller continues where the last answer ended, on whichever broker is the leader by then. Brokers
+// keep no state between requests.
 //
 //	Browse   queuegroup.Group.Browse lists the messages; their contents are read from the log
 //	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Group.Claim
@@ -40,7 +40,7 @@ var ErrNotHere = errors.New("messages: another broker leads the queue")
 const (
 	// pageSize is how many messages are listed at a time.
 	pageSize = 256
-	// partTime is about how long an answer may take.
+	// partTime is the approximate time limit of one request.
 	partTime = time.Second
 	// partBytes is about how many bytes of messages one request returns or moves.
 	partBytes = 2 << 20
@@ -84,7 +84,8 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns up to "limit" messages of a queue. Each body is cut to at most "bytes" bytes.
+// Browse returns messages of a queue. The last two arguments limit the number of messages, and the
+// number of bytes that are returned of each body.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive
@@ -104,7 +105,7 @@ func clone(c *entry.Content, bytes int) entry.Content {
 	return entry.Content{Exchange: own(c.Exchange), RoutingKey: own(c.RoutingKey), Properties: own(c.Properties), Body: own(c.Body[:min(len(c.Body), bytes)])}
 }
 
-// each calls fn for the selected messages until fn returns false or partTime has passed. A
+// The method "each" calls fn for the selected messages until fn returns false or partTime has passed. A
 // message's content is valid only during the call.
 func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {
 	g := s.Groups.Get(q.Group)

@@ -15,16 +15,16 @@ type assignments struct {
 	queues map[entry.QueueID]entry.GroupID
 }
 
-// assign chooses the group of a new queue. The caller must call done once the queue is registered or
-// the declare has failed. A queue tied to its broker or connection goes to the in-memory group. For
-// other queues, the queue's leader locator decides:
+// assign chooses the group of a new queue. The caller must call the returned function once the queue is
+// registered or the declare has failed. A queue tied to its broker or connection goes to the in-memory
+// group. For other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
 //   - no locator: like "client-local", unless that group has many more queues than the emptiest group
 //
 // The default is a compromise. If the clients and the leader are on one broker, a message crosses the
-// network half as often. But if a deployment declares all its queues over a single connection, one
-// broker should not lead them all.
+// network half as often. But if an application declares all its queues over a single connection, one
+// broker should not become the leader of all those queues.
 //
 // Two brokers that declare at the same time may choose the same group; asking the topology's leader
 // first would cost each declare a round trip. assign takes O(groups + pending declares) time.

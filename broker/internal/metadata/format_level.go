@@ -7,11 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// FormatLevel is the level whose formats the cluster writes: see topology.FormatLevel.
+// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
+// write: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
-// raiseFormatLevel proposes the highest level that all brokers can read, if this broker leads the
-// topology.
+// raiseFormatLevel proposes the highest format level that all brokers can read, if this broker leads
+// the topology.
 func (r *replica) raiseFormatLevel() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
 		return
@@ -25,12 +26,12 @@ func (r *replica) raiseFormatLevel() {
 	})
 }
 
-// propose submits ops on behalf of the topology's leader, and calls done once they are applied.
+// propose submits ops on behalf of the topology's leader, and runs the callback once they are applied.
 // Only one such submission is in flight at a time.
 func (r *replica) propose(ops []byte, done func()) {
 	r.proposing.Store(true)
-	// Submit through the gateway. The loop's own submissions have no session, so the topology would
-	// drop one as a duplicate if an earlier leader had used the same sequence number.
+	// Submit through the gateway. The loop's own submissions have no session, so the topology would drop
+	// such a submission as a duplicate if an earlier leader had used the same sequence number.
 	r.store.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
 		Ops: ops,
 		Done: func(o raftgroup.Outcome) {

@@ -18,8 +18,8 @@ import (
 const maxMade = 1000
 
 // Import applies a set of ops atomically, including ops that register queues. It assigns ids and
-// groups to the queues, and calls the function "ops" to encode the changes. Like DeclareQueue, it
-// creates the queues in their groups before it submits the ops. "size" is an estimate of the memory
+// groups to the queues, and then calls its function argument to encode the ops. Like DeclareQueue, it
+// creates the queues in their groups before it submits the ops. The size is an estimate of the memory
 // that the new objects need.
 //
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
@@ -45,7 +45,7 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	var unregistered []*topology.Queue
 	m.View(func(s *topology.State) {
 		for _, q := range queues {
-			if s.QueueByID(q.ID) == nil { // Another client declared it first, or its vhost is gone.
+			if s.QueueByID(q.ID) == nil { // Another client declared the queue first, or the vhost is gone.
 				unregistered = append(unregistered, q)
 			}
 		}

@@ -18,9 +18,9 @@ import (
 const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
 	// login from the address waits for a turn; at most maxGuesses logins have a turn at a time. A login
-	// with a correct password ends its turn at once, and any other login ends it after guessPause. Correct
-	// passwords must wait too. If they did not, a guesser could treat any late answer as a refusal,
-	// and try the next password.
+	// with a correct password ends its turn at once; any other login ends its turn after guessPause.
+	// Logins with correct passwords must also wait for a turn. If they did not, an attacker could treat
+	// any late answer as a refusal, and try the next password at once.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
@@ -37,7 +37,7 @@ const (
 
 var (
 	errPassword = errors.New("no such user, or wrong password")
-	errLoopback = errors.New("guest is let in from loopback only")
+	errLoopback = errors.New("the user guest may log in only from a loopback address")
 )
 
 // guesser is an address that has sent a wrong password.
@@ -49,8 +49,8 @@ type guesser struct {
 	suppressed     int // refusals since the last log line
 }
 
-// userWaiters are an address's waiting logins with one user name. Only one of them at a time
-// asks for a turn, so that many wrong passwords for one user don't hold up the other users.
+// userWaiters holds the waiting logins that have the same address and user name. Only one of them at
+// a time asks for a turn, so that many wrong passwords for one user don't delay the other users.
 type userWaiters struct {
 	asking  chan struct{} // holds an element while a login is asking for a turn
 	waiting int
@@ -83,7 +83,7 @@ func (m *Store) Authenticate(ctx context.Context, user, password string, remote 
 		return nil
 	}
 	if more, say := m.logins.refused(from); say {
-		m.Logger.Warn("login refused", "user", user, "remote", remote, "err", err, "more from there", more)
+		m.Logger.Warn("login refused", "user", user, "remote", remote, "err", err, "unlogged refusals", more)
 	}
 	return base.Logged(err)
 }
@@ -174,8 +174,8 @@ func (l *logins) endWaiting(g *guesser, user string) {
 	}
 }
 
-// refused counts a refusal. It returns the number of refusals suppressed since the last log line,
-// and whether to log this one.
+// The method "refused" counts a refusal. It returns the number of refusals suppressed since the last
+// log line, and whether to log this refusal.
 func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,8 +197,9 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	return more, true
 }
 
-// makeRoom shrinks a full table. It drops addresses that have regained all their free guesses, then
-// arbitrary addresses until half remain. It costs O(maxGuessers), which is amortized O(1) per new address.
+// makeRoom shrinks l.guessers if it is full. It drops addresses that have regained all their free
+// guesses, and arbitrary addresses until at most half remain. It costs O(maxGuessers), which is
+// amortized O(1) per new address.
 func (l *logins) makeRoom() {
 	if l.guessers == nil {
 		l.guessers = make(map[netip.Prefix]*guesser)

@@ -25,10 +25,10 @@ func (m *Store) Members() (members *topology.Members) {
 	return members
 }
 
-// ErrNoMembers is returned before format level 1.
+// ErrNoMembers is returned below format level 1, where the topology has no member list.
 var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
 
-// ChangeMembers replaces the members with the result of the function "change". After a concurrent
+// ChangeMembers replaces the members with the result of its function argument. After a concurrent
 // update it calls the function again. If the function returns nil members or an error, ChangeMembers
 // changes nothing and returns the function's error.
 func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
@@ -55,8 +55,8 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Rebalanced records that a queue group that this broker leads has reached its new placement. "at"
-// holds the numbers of the brokers in that placement.
+// Rebalanced records that a queue group led by this broker has reached its new placement. The last
+// argument holds the numbers of the brokers in that placement.
 func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
@@ -81,7 +81,7 @@ func (r *replica) noteMembers() {
 		if r.members != nil && m != nil && len(m.Groups) > len(r.members.Groups) {
 			r.store.evenly.Store(true)
 		}
-		r.members, r.aligned = m, time.Time{} // Align again now: another step may follow.
+		r.members, r.aligned = m, time.Time{} // Let alignMembers run at once: another rebalancing step may follow.
 		r.store.Observer.OnMembers(m)
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A queue's group needs the settings that policies give the queue. The group's leader updates them
-// when the topology changes, when it becomes leader, and at each sweep (a periodic run of Reconcile).
+// A queue's group needs the settings that policies give the queue. The group's leader updates those
+// settings when the topology changes, right after its election, and at each sweep (a periodic run of
+// Reconcile).
 
 // applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {

@@ -26,9 +26,9 @@ func (m *Store) Expired(id entry.QueueID) {
 	})
 }
 
-// Deleted is called when a group that this broker leads has deleted a queue for a client. The client's
-// broker normally unregisters the queue. Deleted unregisters it too, in case that broker was cut off.
-// If the queue stayed registered, publishes to it would be dropped until the next sweep of Reconcile.
+// Deleted is called when a group led by this broker has deleted a queue for a client. The client's
+// broker normally unregisters the queue. This method also unregisters it, in case that broker was cut
+// off. If the queue stayed registered, publishes to it would be dropped until Reconcile next runs.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {
 		q := m.queueByID(id)
@@ -63,7 +63,7 @@ func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 	defer cancel()
 	if m.CatchUp(ctx) != nil {
-		return // The next sweep recreates the queue.
+		return // The next run of Reconcile recreates the queue.
 	}
 	q := m.queueByID(id)
 	if q != nil && q.Group == g {

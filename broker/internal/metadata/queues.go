@@ -21,7 +21,7 @@ import (
 //
 // The queue is created in its group before it is registered; otherwise an early publish would be
 // dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
-// queue when a standalone broker starts, or when two sweeps, a minute apart, have found it.
+// queue when a standalone broker starts, or when two periodic runs, a minute apart, have found it.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
@@ -238,8 +238,8 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 // maxUnregistered is the maximum number of queues that one submission removes from the topology.
 const maxUnregistered = 1000
 
-// DeleteMemoryQueues unregisters a broker's in-memory queues, except the queues of the process
-// identified by boot. The other queues died with their processes.
+// DeleteMemoryQueues unregisters a broker's in-memory queues, except the queues of the process with
+// the given boot id. The other queues were lost when their processes ended.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
@@ -270,7 +270,7 @@ func (m *Store) HasMemoryQueues(broker string) (has bool) {
 // The deletion waits for the queue's dead letters, which may take a long time.
 const autoDeleteTimeout = time.Second
 
-// maxAbandoned bounds the deletions that keep running after autoDeleteTimeout.
+// maxAbandoned limits the number of deletions that keep running after autoDeleteTimeout.
 const maxAbandoned = 4096
 
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
@@ -296,7 +296,7 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 		var precondition *amqp.Error
 		_, err := m.deleteQueue(ctx, q, true, false)
 		if err != nil && m.Context.Err() == nil && !errors.As(err, &precondition) {
-			m.Logger.Warn("auto-delete queue stays", "queue", q.Name, "vhost", q.Vhost, "err", err)
+			m.Logger.Warn("can't delete an auto-delete queue", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}
 	})
 	if !spawned {
@@ -304,7 +304,8 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	}
 }
 
-// leads reports whether this broker leads q or holds q in memory. Such a broker counts q in its metrics.
+// leads reports whether this broker leads q's group or holds q in memory. If so, this broker counts q
+// in its metrics.
 func (m *Store) leads(q *topology.Queue) bool {
 	leader := q.Broker
 	if w := m.Gateways.Get(q.Group); leader == "" && w != nil {

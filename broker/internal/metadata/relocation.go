@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue is relocated to another group in five steps. Package relocation performs step 5.
+// A queue is relocated to another group in five steps. The package "relocation" performs step 5.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
 //  2. Each broker announces when its clients' earlier publishes have reached the old group (flush).
@@ -28,8 +28,8 @@ import (
 // If the broker that relocates the queue fails, the topology's leader undoes step 1.
 
 const (
-	// holdTime is the timeout for steps 1 to 4, during which publishers wait. After releaseAfter the
-	// topology's leader releases the publishers itself.
+	// holdTime is the timeout for steps 1 to 4, during which publishers wait. If they have waited for
+	// releaseAfter, the topology's leader lets them continue.
 	holdTime     = 2 * time.Second
 	releaseAfter = 5 * time.Second
 )
@@ -37,19 +37,20 @@ const (
 // ErrNotNow is returned when a queue can't be relocated at the moment.
 var ErrNotNow = errors.New("not now")
 
-// errAway is needed because an unreachable broker may have clients that publish to the queue.
+// errAway refuses a relocation while a broker is unreachable, because that broker may have clients
+// that publish to the queue.
 var (
-	errAway   = fmt.Errorf("%w: queues move only while all brokers are there", ErrNotNow)
+	errAway   = fmt.Errorf("%w: queues move only while all brokers are reachable", ErrNotNow)
 	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
 )
 
 // relocations tracks queues that change groups. The topology's loop owns the non-atomic fields.
 type relocations struct {
-	// count is the number of applied entries that relocated queues.
+	// count is the number of applied entries that have changed the groups of queues.
 	count atomic.Uint64
 	// unflushed lists the index of each such entry while publishes to the old groups may be in flight.
 	unflushed []uint64
-	// held records when the leader first saw each held queue.
+	// The map "held" records when the topology's leader first saw each queue in the held state (step 1).
 	held map[entry.QueueID]time.Time
 }
 
@@ -78,8 +79,8 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	})
 }
 
-// flushed returns this broker's flushed index. For queues relocated up to that entry, no local publish
-// is still in flight to the old group.
+// flushed returns an index in the topology's log. If a queue was relocated at or before that index,
+// no publish from this broker is still in flight to the queue's old group.
 func (r *replica) flushed() uint64 {
 	if len(r.relocations.unflushed) > 0 {
 		return r.relocations.unflushed[0] - 1
@@ -98,9 +99,10 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have them: a publish that is resent after the relocation is confirmed like
-		// the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
-		// times out and starts again. Without the timeout, it would retain all later submissions.
+		// Every copy must have those publishes: a publish that is resent after the relocation is confirmed
+		// like the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
+		// times out and starts again. Without the timeout, the wait would keep all later submissions in
+		// memory.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -155,7 +157,7 @@ func (r *replica) releaseHeld() {
 	}
 }
 
-// RelocateQueues relocates queues to the group "to", and returns the ids of the relocated queues. Their
+// RelocateQueues relocates queues to the given group, and returns the ids of the relocated queues. Their
 // messages follow later. One call relocates queues from only one source group. It skips queues that
 // are in memory, already being relocated, or already at the destination.
 func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
@@ -220,7 +222,7 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	if err != nil {
 		return nil, 0, err // The change may still have been applied.
 	}
-	for i, r := range o.Topology { // Empty if an earlier leader applied the ops; RelocateQueues then undoes the hold.
+	for i, r := range o.Topology { // The list is empty if an earlier leader applied the ops. In that case, RelocateQueues undoes step 1.
 		if r.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
@@ -228,8 +230,8 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	return changed, o.Index, m.replica.await(ctx, o.Index)
 }
 
-// adopt makes the destination group adopt held queues. "since" is the index of the entry that marked
-// them as held.
+// adopt makes the destination group adopt held queues (step 3). It first waits until all brokers have
+// flushed (step 2) up to the given index, which belongs to the entry that marked the queues as held.
 func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID, since, number uint64) (adopted []entry.QueueID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -262,7 +264,8 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	return adopted, nil
 }
 
-// release undoes step 1 for the given queues. It returns any that turn out to be relocated anyway.
+// release undoes step 1 for the given queues. It returns the queues that turn out to have been
+// relocated after all.
 func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) (relocated []entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, holdTime)
 	defer cancel()
@@ -308,8 +311,8 @@ func (m *Store) IsFlushed(index uint64) bool {
 	return m.Cluster.FlushedEverywhere(index)
 }
 
-// FinishRelocation records that a queue's former group has none of its messages left and will get no
-// more.
+// FinishRelocation records that a queue's former group holds none of the queue's messages, and will
+// get no more of them.
 func (m *Store) FinishRelocation(ctx context.Context, q *topology.Queue) error {
 	_, _, err := m.setHome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
 	return err
