@@ -24,7 +24,7 @@ func VhostCommand() *cli.Command {
 		Name:  "vhost",
 		Usage: "manage vhosts: name spaces of queues and exchanges",
 		Subcommands: []*cli.Command{{
-			Name: "list", Usage: "list vhosts with their messages",
+			Name: "list", Usage: "list vhosts with their message counts",
 			Flags:  api.Flags(),
 			Action: listAction(vhostList),
 		}, {
@@ -38,7 +38,7 @@ Examples:
 			Action: nameAction("a vhost's name", vhostAdd),
 		}, {
 			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",
-			Description: `Its connections are closed.
+			Description: `All connections to the vhost are closed.
 
 Examples:
    mirrormq vhost delete test`,

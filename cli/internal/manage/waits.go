@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// The function "waits" returns one line for each obstacle to a cluster change. The line also says
-// how to remove the obstacle.
+// This function returns one line for each obstacle to a cluster change. The line also says how to
+// remove the obstacle.
 func waits(v *httpapi.Cluster) []string {
 	var lines []string
 	for i := range v.Groups {

@@ -8,7 +8,7 @@ const (
 	// dropped its short-lived caches.
 	period       = time.Second
 	quietPeriods = 5
-	// quietBytes is the most that a program allocates in a quiet period, in bytes.
+	// quietBytes is the allocation limit, in bytes, up to which a period counts as quiet.
 	quietBytes = 3 << 20
 	// Memory is released only if the memory held has grown by a quarter plus minGrowth bytes since the
 	// last release. The threshold is proportional because a collection costs more on a larger heap.
@@ -31,8 +31,8 @@ type governor struct {
 	baseline  uint64 // fewest bytes held since the last release
 }
 
-// observe processes one sample. A program that is starved of CPU also allocates little, but does not
-// count as quiet: a collection would stop it for a large part of a second.
+// observe processes one sample. A program that is starved of CPU allocates as little as an idle one.
+// It does not count as quiet, because a collection would stop it for a large part of a second.
 func (g *governor) observe(u usage, starved bool) action {
 	allocated := u.allocated - g.allocated
 	g.allocated, g.baseline = u.allocated, min(g.baseline, u.held)

@@ -47,15 +47,15 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 				free()
 				after := read()
 				g.released(after)
-				logger.Debug("memory is given back to the system", "held", after.held, "before", before)
+				logger.Debug("memory was released to the system", "held", after.held, "before", before)
 				next = sleep
 			}
 		}
 	}
 }
 
-// The function "collected" returns a channel that is closed after Go's next garbage collection.
-// That collection comes within two minutes.
+// This function returns a channel that is closed after Go's next garbage collection. Go runs a
+// collection at least every two minutes.
 func collected() <-chan struct{} {
 	done := make(chan struct{})
 	garbage := new([]byte)

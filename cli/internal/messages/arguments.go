@@ -45,7 +45,7 @@ func parseTable(flag string, pairs []string) (amqp.Table, error) {
 		}
 		name, isJSON := strings.CutSuffix(name, ":")
 		if len(name) > maxName {
-			return nil, exit.Usagef("--%s: the name %.20q… has %d bytes: at most %d", flag, name, len(name), maxName)
+			return nil, exit.Usagef("--%s: the name %.20q… has %d bytes, but at most %d are allowed", flag, name, len(name), maxName)
 		}
 		if !isJSON {
 			t[name] = value

@@ -31,7 +31,7 @@ type bodies struct {
 	lines <-chan line // nil without a reader
 	typed bool        // the input is a terminal
 	stop  context.CancelFunc
-	// The field "warning" describes a suspicious body that was published anyway.
+	// This field describes a suspicious body that was published anyway.
 	warning string
 }
 
@@ -40,12 +40,12 @@ type line struct {
 	err  error
 }
 
-// newBodies reads the flags and arguments that say what to publish. The result "total" is the
-// number of messages, or 0 if that number depends on the input.
+// newBodies reads the flags and arguments that say what to publish. The second result is the number
+// of messages, or 0 if that number depends on the input.
 func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error) {
 	count := int64(c.Int("count"))
 	if c.IsSet("count") && count < 1 {
-		return nil, 0, exit.Usagef("--count %d: at least 1", count)
+		return nil, 0, exit.Usagef("--count %d: must be at least 1", count)
 	}
 	sources := len(args)
 	for _, flag := range []string{"file", "size"} {
@@ -80,7 +80,7 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 	default:
 		b.typed = ui.IsTerminal(c.App.Reader)
 		if b.typed {
-			_, _ = fmt.Fprintln(c.App.ErrWriter, "each line is a message; Ctrl-D ends")
+			_, _ = fmt.Fprintln(c.App.ErrWriter, "each line is a message; Ctrl-D ends the input")
 		}
 		b.left = math.MaxInt64
 		if count > 0 {
@@ -135,13 +135,13 @@ func warningFor(text []byte, number int64) string {
 	return ""
 }
 
-// maxHeldBlanks is the maximum number of blank lines that are buffered until a non-blank line
-// follows.
+// maxHeldBlanks is the maximum number of blank lines that readLines holds back while it waits to
+// see whether a non-blank line follows.
 const maxHeldBlanks = 100
 
 // readLines reads lines in a goroutine of its own, so that an interrupted
 // command need not wait for the next line. A read of standard input can't be
-// interrupted: the goroutine may outlive close, until the next line arrives.
+// interrupted, so the goroutine may keep running after bodies.close, until the next line arrives.
 //
 // Trailing blank lines, which editors often leave, are not published unless the input is a
 // terminal.

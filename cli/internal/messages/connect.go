@@ -56,8 +56,8 @@ type session struct {
 }
 
 // connect opens a session with the first broker of --url that accepts it. After a refused login it
-// tries the remaining brokers until a second one refuses. One refusal is not proof, because a dying
-// broker closes the socket in the same way as a broker that refuses a login.
+// tries the remaining brokers until a second one refuses. One refusal does not prove that the login
+// is wrong, because a dying broker closes the socket in the same way as one that refuses a login.
 func connect(c *cli.Context) (*session, error) {
 	if err := checkNames(c); err != nil {
 		return nil, err
@@ -148,7 +148,7 @@ func dialError(address string, uri amqp.URI, err error) error {
 	case reply.Code == amqp.NotAllowed && strings.Contains(reply.Reason, "limit ("):
 		return exit.Errorf(exit.Refused, "close a connection, or ask an administrator to raise the limit", "%s refused another connection: %s", address, reply.Reason)
 	case reply.Code == amqp.NotAllowed, errors.Is(err, amqp.ErrVhost):
-		return exit.Errorf(exit.Refused, "the vhost is the path of --url, / written as %2f", "%s refused vhost %q: %s", address, uri.Vhost, reply.Reason)
+		return exit.Errorf(exit.Refused, "the vhost is the path of --url; write a / in its name as %2f", "%s refused vhost %q: %s", address, uri.Vhost, reply.Reason)
 	}
 	return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", address, err)
 }
@@ -162,7 +162,7 @@ func (s *session) abort(d time.Duration) {
 	}
 }
 
-// close closes the connection within closeTimeout, and waits for it.
+// close closes the connection, and waits at most closeTimeout for the broker's reply.
 func (s *session) close() {
 	if s.conn != nil {
 		_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // An error no longer matters.
@@ -180,9 +180,9 @@ func withSession(c *cli.Context, fn func(*session) error) error {
 	return fn(s)
 }
 
-// withClient runs fn with an SDK client, and closes the client afterwards. If its broker is lost,
-// the client reconnects to another broker of --url. withClient prints the state changes of the
-// client's connection for the given role to standard error.
+// withClient runs fn with an SDK client, and closes the client afterwards. If the client loses its
+// broker, it reconnects to another broker of --url. The client has one connection per role.
+// withClient prints the state changes of the given role's connection to standard error.
 func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error) error {
 	host, _ := os.Hostname() // The host name is only informative.
 	connected, err := client.Dial(c.Context, c.String("url"), client.Config{

@@ -54,7 +54,7 @@ Examples:
    mirrormq consume orders
    mirrormq consume orders --follow | while read -r order; do …; done
    mirrormq consume orders --count 10 --timeout 5s --output json
-   mirrormq consume orders --requeue          (look, and leave all in place)
+   mirrormq consume orders --requeue          (print the messages, but keep them)
    mirrormq consume blobs --count 1 --output raw > blob.bin`,
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
@@ -92,7 +92,7 @@ func consume(c *cli.Context) error {
 	}
 	k := &consumer{queue: args[0], count: int64(c.Int("count")), follow: c.Bool("follow"), timeout: c.Duration("timeout")}
 	if c.IsSet("count") && k.count < 1 {
-		return exit.Usagef("--count %d: at least 1", k.count)
+		return exit.Usagef("--count %d: must be at least 1", k.count)
 	}
 	if k.timeout < 0 {
 		return exit.Usagef("--timeout %v: must not be negative", k.timeout)

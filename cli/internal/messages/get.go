@@ -38,7 +38,7 @@ func get(c *cli.Context) error {
 	}
 	queue, count := args[0], c.Int("count")
 	if count < 1 {
-		return exit.Usagef("--count %d: at least 1", count)
+		return exit.Usagef("--count %d: must be at least 1", count)
 	}
 	requeue, noAck, err := settleMode(c)
 	if err != nil {

@@ -2,8 +2,8 @@ package messages
 
 import "github.com/mirrormq/mirrormq/client"
 
-// maxPrinted is how many messages are remembered. It exceeds the number of acks that can be in
-// flight to the broker's disk.
+// maxPrinted is how many printed messages are remembered. It exceeds the number of acks that may
+// have been sent but not yet written to the broker's disk.
 const maxPrinted = 1 << 17
 
 // publication identifies a message as MirrorMQ does, by producer name and sequence number. Message

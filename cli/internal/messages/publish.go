@@ -117,7 +117,7 @@ func newPublisher(c *cli.Context) (*publisher, []string, error) {
 		p.key, args = args[0], args[1:]
 	}
 	if p.window < 1 {
-		return nil, nil, exit.Usagef("--window %d: at least 1", p.window)
+		return nil, nil, exit.Usagef("--window %d: must be at least 1", p.window)
 	}
 	if p.timeout < 0 {
 		return nil, nil, exit.Usagef("--timeout %v: must not be negative", p.timeout)

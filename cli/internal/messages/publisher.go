@@ -15,16 +15,16 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// maxWindow is the most unconfirmed messages that the SDK (package client) allows.
+// maxWindow is the largest number of unconfirmed messages that the SDK (package client) allows.
 const maxWindow = 4000
 
 // tellReturnsAfter is the delay between the first returned message and the warning about it.
 const tellReturnsAfter = 500 * time.Millisecond
 
-// publisher sends messages, and keeps at most "window" of them unconfirmed at a time.
+// publisher sends messages, and limits the number of unconfirmed ones to its window.
 //
-// It uses two goroutines. The method "run" publishes, and the method "settle" waits for the
-// confirms in order. A fatal error in settle cancels the publishing.
+// It uses two goroutines: publisher.run publishes, and publisher.settle waits for the confirms in
+// order. A fatal error in publisher.settle cancels the publishing.
 type publisher struct {
 	exchange, key string
 	template      client.Message
@@ -132,9 +132,9 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 	return nil
 }
 
-// The method "returned" counts a returned message. If messages keep coming back for longer than
+// This method counts a returned message. If messages keep coming back for longer than
 // tellReturnsAfter, it prints one warning, because the command may run forever and never report its
-// final error. A short command prints no warning, and reports the error when it ends.
+// final error. A command that ends sooner prints no warning, and reports the error when it ends.
 func (p *publisher) returned(message *client.UnroutableError) {
 	if p.returns.count++; p.returns.count == 1 {
 		p.returns.first, p.returns.since = message, time.Now()

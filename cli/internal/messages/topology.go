@@ -231,9 +231,9 @@ func DeleteCommand() *cli.Command {
 	}
 }
 
-// The function "exists" runs a passive declare before a delete. AMQP's delete succeeds for a missing
-// object, but a user who mistypes a name should get an error. The declare uses a separate channel,
-// because an error closes the channel.
+// This function runs a passive declare before a delete. AMQP's delete succeeds for a missing object,
+// but a user who mistypes a name should get an error. The declare uses a separate channel, because
+// an error closes the channel.
 func exists(s *session, passive func(*amqp.Channel) error) error {
 	ch, err := s.conn.Channel()
 	if err != nil {
@@ -285,7 +285,7 @@ func deleteExchange(c *cli.Context) error {
 	})
 }
 
-// The function "missing" handles the error from the function "exists". If the object is missing
+// This function handles the error of the passive declare before a delete. If the object is missing
 // and --if-exists is set, it prints that there is nothing to delete and returns true.
 func missing(c *cli.Context, err error, result any) (bool, error) {
 	if err == nil {

@@ -25,13 +25,13 @@ type Setting struct {
 func (s Setting) Place() string { return strings.TrimSpace(fmt.Sprintf("%s line %d", s.File, s.Line)) }
 
 const (
-	maxFiles    = 1000    // number of included files
-	maxFileSize = 1 << 20 // bytes of an included file, and of a value
-	maxDepth    = 16      // nesting of includes, and of references between values
+	maxFiles    = 1000    // maximum number of included files
+	maxFileSize = 1 << 20 // maximum size of an included file or of a value, in bytes
+	maxDepth    = 16      // maximum nesting of includes, and of references between values
 )
 
 var (
-	errErlang = errors.New("this is the older format, of Erlang terms (rabbitmq.config, advanced.config): only lines of the form key = value are read")
+	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): only lines of the form key = value are read")
 
 	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
 	validKey    = regexp.MustCompile(`^[!-~]+$`)

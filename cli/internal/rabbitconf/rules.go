@@ -12,14 +12,14 @@ type rule struct {
 	flag string                                         // "" for none
 	into func(value string) (as string, problem string) // converts the value; nil keeps it
 	why  string                                         // why there is no flag, or a note about the flag
-	do   func(*translator, Setting)                     // if set, handles the setting instead
-	// The function "risky" reports whether leaving the setting out weakens security. It is nil for
-	// settings that are always safe to leave out.
+	do   func(*translator, Setting)                     // if set, replaces the default handling
+	// This check reports whether leaving the setting out weakens security. It is nil for settings
+	// that are always safe to leave out.
 	risky func(*translator, Setting) bool
 }
 
-// The function "unless" returns a check for rule.risky. The check reports every value as risky,
-// except the harmless ones.
+// This function returns a check for rule.risky. The check reports every value as risky, except the
+// given harmless ones.
 func unless(harmless ...string) func(*translator, Setting) bool {
 	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }
 }
@@ -49,7 +49,7 @@ const (
 	tuned    = "the broker tunes this automatically"
 	always   = "this is always enabled"
 	noPlugin = "there are no plugins"
-	perVhost = "it is a setting of a vhost, which the HTTP API and definitions change"
+	perVhost = "this is set per vhost, through the HTTP API or definitions"
 	onStderr = "the log goes to standard error, where the service manager can collect it"
 )
 
@@ -85,7 +85,7 @@ var rules = []rule{
 	{key: "loopback_users.*", why: "every user but guest can log in from other machines", risky: unless("false")},
 	{key: "load_definitions", flag: "load-definitions"},
 	{key: "management.load_definitions", flag: "load-definitions"},
-	{key: "definitions.local.path", flag: "load-definitions", why: "a file, not a directory"},
+	{key: "definitions.local.path", flag: "load-definitions", why: "must be a file, not a directory"},
 	{key: "definitions.https.url", why: "the broker starts with guest, not with these users: save the file and name it in load-definitions", risky: unless()},
 	{key: "definitions.*", why: "load-definitions names a file"},
 	{key: "heartbeat", flag: "heartbeat", into: seconds},
@@ -127,7 +127,7 @@ var rules = []rule{
 	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
 	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
 	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
-	{key: "management.*", why: "there is no such setting of the HTTP API"},
+	{key: "management.*", why: "the HTTP API has no such setting"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
 	{key: "prometheus.return_per_object_metrics", why: "use /metrics/per-object"},
@@ -149,7 +149,7 @@ var rules = []rule{
 	{key: "quorum_queue.*", why: tuned},
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},
-	{key: "proxy_protocol", why: "clients have the proxy's address, so guest gets in through a proxy on the same machine", risky: unless("false")},
+	{key: "proxy_protocol", why: "the broker sees only the proxy's address, so guest can log in through a proxy on the same machine", risky: unless("false")},
 	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
 	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin}, {key: "shovel.*", why: noPlugin}, {key: "federation.*", why: noPlugin},
 }

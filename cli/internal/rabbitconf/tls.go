@@ -50,7 +50,7 @@ func (t *translator) addTLS() {
 			if prefix == served {
 				t.set("tls-"+strings.TrimSuffix(option, "file"), s.Value, s, "")
 			} else if s.Value != t.values[served+option] {
-				t.Left = append(t.Left, Left{s, "https will show the certificate of amqps: it must name the hosts of both", Notable})
+				t.Left = append(t.Left, Left{s, "https will use the certificate of amqps, so that certificate must name the hosts of both listeners", Notable})
 			}
 		case "verify", "fail_if_no_peer_cert", "cacertfile", "crl_check", "depth":
 			t.addClientCheck(s, prefix, option)
@@ -68,8 +68,8 @@ func (t *translator) addTLS() {
 
 // addClientCheck translates an option about the certificates of clients.
 func (t *translator) addClientCheck(s Setting, prefix, option string) {
-	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. A
-	// misspelt value selects the strict behavior.
+	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. If
+	// either option has a misspelt value, that value counts as the one that requires a certificate.
 	verify, given := t.values[prefix+"verify"]
 	required := given && verify != "verify_none" && t.values[prefix+"fail_if_no_peer_cert"] != "false"
 	switch {
@@ -82,7 +82,7 @@ func (t *translator) addClientCheck(s Setting, prefix, option string) {
 	case t.values[prefix+"cacertfile"] == "":
 		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
 	case option == "cacertfile":
-		t.set("tls-client-ca", s.Value, s, "verify_peer: clients of amqps must show a certificate of this CA")
+		t.set("tls-client-ca", s.Value, s, "verify_peer: clients of amqps must show a certificate signed by this CA")
 	case option == "crl_check":
 		t.leaveRisky(s, s.Value != "false", "clients with a revoked certificate get in")
 	case option == "depth":

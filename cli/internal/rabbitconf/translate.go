@@ -108,7 +108,7 @@ func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	}
 }
 
-// The method "lists" reports whether any key with the given prefix has one of the given values.
+// This method reports whether any key with the given prefix has one of the given values.
 func (t *translator) lists(prefix string, values ...string) bool {
 	for key, value := range t.values {
 		if strings.HasPrefix(key, prefix) && slices.Contains(values, value) {
@@ -146,7 +146,7 @@ func (t *translator) add(s Setting) {
 		}
 		return
 	}
-	t.leave(s, "there is no such setting here")
+	t.leave(s, "MirrorMQ has no such setting")
 }
 
 // listener returns a handler that sets flag to a listener's address. A bare port means all
@@ -171,7 +171,7 @@ func listener(flag string) func(*translator, Setting) {
 }
 
 // part returns a handler for an address whose host ("ip") and port are separate settings. The
-// address has the port otherPort unless a setting gives one.
+// port is otherPort unless a setting gives another.
 func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })

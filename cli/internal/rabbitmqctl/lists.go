@@ -40,8 +40,8 @@ var (
 	vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// The function "chosen" returns the columns that args request. If args is empty, it returns the
-// default columns, which are named in "usual".
+// This function returns the columns that args request. If args is empty, it returns the default
+// columns, which the last parameter lists.
 func chosen(all []column, args []string, usual string) ([]column, error) {
 	var names []string
 	for _, arg := range args { // "name,messages" and "name messages" are equivalent.

@@ -69,12 +69,12 @@ type ctl struct {
 	api            *api.Client
 	in             io.Reader
 	out, err       io.Writer // both escape control characters
-	styled         io.Writer // like "out", but without escaping; for bold titles
+	styled         io.Writer // standard output without escaping, for bold titles
 	options        map[string]string
 	quiet, headers bool
 }
 
-// valueOptions lists the options that take a value. The map "switches" lists the options that take
+// The first map lists the options that take a value, and the second lists the options that take
 // none. Both translate an option to its key in ctl.options.
 var (
 	valueOptions = map[string]string{
@@ -224,7 +224,7 @@ func printHelp(w io.Writer, name string) {
 const startPoll = 100 * time.Millisecond
 
 // connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
-// the argument "waits" is true, connect waits for the local broker to start.
+// the last argument is true, connect waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv("MIRRORMQ_API"); list != "" {
 		return x.connectToAny(ctx, strings.Split(list, ","))

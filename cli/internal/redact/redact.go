@@ -9,7 +9,7 @@ import (
 
 // Patterns are used instead of a URI parser, because errors often quote malformed URIs. Besides the
 // password, the patterns hide the user name, because NATS puts its token there. They also hide the
-// query parameter "password", which holds the password of a key file in RabbitMQ's URIs.
+// query parameter "password". In RabbitMQ's URIs, that parameter holds the password of a key file.
 var (
 	userInfo      = regexp.MustCompile(`://\S*@`)
 	queryPassword = regexp.MustCompile(`([?&]password=)[^\s&"]+`)

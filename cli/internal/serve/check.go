@@ -76,11 +76,11 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	if o.FreeDisk >= 0 {
 		wait := ""
 		if o.FreeDisk < c.DiskFreeLimit {
-			wait = ", so publishers would wait now"
+			wait = ", so publishers would be blocked now"
 		}
-		add("disk", "%s free; publishers wait below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
+		add("disk", "%s free; publishers are blocked below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
 	}
-	add("memory", "publishers wait above %s", bytesize.Format(c.MemoryLimit))
+	add("memory", "publishers are blocked above %s", bytesize.Format(c.MemoryLimit))
 	largest, needed := bytesize.Format(o.LargestMessage), bytesize.Format(o.MemoryNeeded)
 	if o.LargestMessage < c.MaxMessageSize {
 		add("messages", "up to %s only: --max-message-size %s needs %s of memory", largest, bytesize.Format(c.MaxMessageSize), needed)

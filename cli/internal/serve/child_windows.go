@@ -14,8 +14,8 @@ func childAttributes() *syscall.SysProcAttr {
 }
 
 // askToStop sends Ctrl-Break to ask a process to exit cleanly. If there is no console, it kills the
-// process instead. No confirmed messages are lost that way. An error from Kill means that the
-// process has already exited.
+// process instead, which loses no confirmed messages. An error from Kill means that the process has
+// already exited.
 func askToStop(p *os.Process) {
 	if windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(p.Pid)) != nil {
 		_ = p.Kill()

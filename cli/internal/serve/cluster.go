@@ -129,7 +129,7 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 	}
 	secret, err := localSecret(c.String("data"), c.Args().Slice())
 	if err != nil {
-		return nil, exit.Errorf(exit.Failure, "the brokers' secret is kept there", "%w", err)
+		return nil, exit.Errorf(exit.Failure, "the brokers' secret is kept in the --data directory", "%w", err)
 	}
 	brokers := make([]*localBroker, n)
 	for i := range brokers {
@@ -162,7 +162,7 @@ type localCluster struct {
 	say     func(format string, args ...any)
 	// fail ends the cluster with an error.
 	fail context.CancelCauseFunc
-	// The channel "kill" is closed to kill the brokers instead of waiting for a clean stop.
+	// This channel is closed to kill the brokers instead of waiting for a clean stop.
 	kill chan struct{}
 	// wasReady is set once all brokers have become ready.
 	wasReady atomic.Bool
@@ -221,15 +221,15 @@ func countUp(up map[string]bool) (n int) {
 	return n
 }
 
-// tellDeath reports a broker's unexpected exit and how the broker gets restarted. It warns if no
-// majority is left.
+// tellDeath reports a broker's unexpected exit, and says when or how the broker can be restarted.
+// It warns if no majority is left.
 func (l *localCluster) tellDeath(e event, living int) {
 	l.say("%s has died: %v", e.broker.name, e.err)
 	if 2*living <= len(l.members()) {
 		l.say("   too few brokers are left to confirm anything; what was confirmed is safe")
 	}
 	if l.restart {
-		l.say("   it is started again in %v", e.again)
+		l.say("   it will be restarted in %v", e.again)
 	} else {
 		l.say("   start it again with: %s", e.broker.commandLine())
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// adoptPoll is the interval at which adopt polls for a manually started broker, and then for its
-// exit.
+// adoptPoll is the interval at which localBroker.adopt polls for a manually started broker, and then
+// for that broker's exit.
 const adoptPoll = 100 * time.Millisecond
 
 // adoptProofTime is the timeout of one call to provesItself.
@@ -22,7 +22,7 @@ const adoptProofTime = 5 * time.Second
 // localBroker.run does. adopt can't get the exit code, because the process is not a child.
 func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started func()) error {
 	p := b.successor(ctx)
-	for ; p == nil; p = b.successor(ctx) { // successor runs once more after ctx has ended.
+	for ; p == nil; p = b.successor(ctx) { // The loop checks one last time after ctx has ended.
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -35,7 +35,7 @@ func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started f
 		for isRunning(p) {
 			select {
 			case <-poll.C:
-			case <-kill: // A killed process seems to run until its parent has waited for it.
+			case <-kill: // Don't poll further: a killed process seems to run until its parent has reaped it.
 				return p.Kill()
 			}
 		}

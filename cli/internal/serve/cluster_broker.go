@@ -36,8 +36,8 @@ type localBroker struct {
 	out           *prefixed
 	pid           atomic.Int64  // 0 while it does not run
 	ended         chan struct{} // closed once it won't be restarted
-	// stopError is the result of a requested stop. "removed" is set if the broker exited because it
-	// was removed from the cluster. Read both only after the channel "ended" is closed.
+	// stopError is the result of a requested stop. The flag below it is set if the broker exited
+	// because it was removed from the cluster. Read both only after localBroker.ended is closed.
 	stopError error
 	removed   bool
 }
@@ -85,8 +85,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		if time.Since(began) > restartMax {
 			wait = restartMin
 		}
-		// An exit before the cluster was first ready indicates a setup error. --restart retries, unless
-		// the flags are wrong.
+		// If a broker exits before the cluster has ever been ready, the setup is probably wrong. With
+		// --restart the broker is still restarted, unless it refused its flags.
 		if !l.wasReady.Load() && (!l.restart || isWrongUsage(err)) {
 			l.fail(exit.Errorf(exit.Failure, "its output above says why", "%s did not start: %v", b.name, err))
 			return
@@ -103,8 +103,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 	}
 }
 
-// run starts the broker's process and waits for it to exit. See localBroker.watch for the effects
-// of ctx and the channel "kill".
+// run starts the broker's process and waits for it to exit. localBroker.watch describes how ctx and
+// the channel stop the process.
 func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started func()) error {
 	if ctx.Err() != nil {
 		return nil
@@ -127,8 +127,8 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
 }
 
-// watch calls the function "wait", which blocks until the broker's process exits, and returns the
-// result. When ctx ends, watch asks the process to stop. If the channel "kill" is then closed,
+// watch calls its last argument, which blocks until the broker's process exits, and returns the
+// result. When ctx ends, watch asks the process to stop. If the given channel is closed after that,
 // watch kills the process.
 func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
 	b.pid.Store(int64(p.Pid))

@@ -32,7 +32,7 @@ Examples:
 			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which the others reach this broker: HOST:PORT"},
 			&cli.StringFlag{Name: "cluster-secret-file", Usage: "secret shared by the brokers: the file at `PATH`"},
 			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` brokers, once enough have joined", DefaultText: "3"},
-			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "3, or as many as there are"},
+			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "3, or the current number if that is higher"},
 		),
 		Action: openCluster,
 	}

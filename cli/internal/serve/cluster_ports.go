@@ -55,8 +55,8 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 }
 
 // prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
-// dashboards. An address is "-" (disabled) if it is also in the list "others", or if the user asked
-// for arbitrary free ports.
+// dashboards. An address is "-" (disabled) if it is one of the given other addresses, or if the
+// user asked for arbitrary free ports.
 func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, error) {
 	const aboveHTTP = 15692 - 15672
 	first := c.Int("prometheus-port")
@@ -78,14 +78,14 @@ func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, erro
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// takenOf checks n consecutive ports, starting at the port "first", and returns the ports in use.
-// It returns nil if "first" is 0.
+// takenOf checks n consecutive ports, starting at the given port, and returns the ports in use. It
+// returns nil if the given port is 0.
 func takenOf(first, n int) (taken []int) {
 	for port := first; first > 0 && port < first+n; port++ {
 		l, err := net.Listen("tcp", loopback(port))
 		if err == nil {
 			_ = l.Close()
-		} else if errors.Is(err, syscall.EADDRINUSE) { // The broker reports other errors better.
+		} else if errors.Is(err, syscall.EADDRINUSE) { // Other errors are left to the broker, which explains them better.
 			taken = append(taken, port)
 		}
 	}
@@ -93,7 +93,8 @@ func takenOf(first, n int) (taken []int) {
 }
 
 // freeFrom returns the start of the next n free ports. It searches in steps of 100, so that the
-// ports are easy to remember. If it finds none it returns 0, which means any free port.
+// ports are easy to remember. If it finds none it returns 0, which as a flag value means any free
+// port.
 func freeFrom(first, n int) int {
 	for first += 100; first+n-1 <= 65535; first += 100 {
 		if len(takenOf(first, n)) == 0 {
@@ -154,7 +155,7 @@ func whoHas(ports []int) string {
 }
 
 // listener describes the process that listens on a port. It returns "" if /proc does not reveal
-// that to this user.
+// the process to the current user.
 func listener(port int) string {
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		text, _ := os.ReadFile(table) // Only Linux has these files.

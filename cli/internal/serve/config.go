@@ -24,7 +24,7 @@ const maxConfig = 1 << 20
 // configFile is the file given with --config. The zero value means no file.
 type configFile struct {
 	path    string
-	lines   map[string]int // line number of each flag that the file has set
+	lines   map[string]int // for each flag that the file sets, the line number
 	origins origins
 }
 
@@ -178,7 +178,7 @@ func configValue(key string, value *yaml.Node) (string, error) {
 	case value.Kind == yaml.ScalarNode:
 		return "", fmt.Errorf("%s needs a single value: write it after the colon, or leave the line out", key)
 	case key != "cluster" && (key != "join" || value.Kind != yaml.SequenceNode):
-		return "", fmt.Errorf("%s needs a single value, and has a list", key)
+		return "", fmt.Errorf("%s needs a single value, not a list", key)
 	}
 	var brokers []string
 	for i := 0; i < len(value.Content); i++ {

@@ -24,9 +24,9 @@ func envName(flag string) []string {
 	return []string{"MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
 }
 
-// serveFlags returns the flags of the command "serve". Sizes and shares of memory are strings that
-// serveConfig parses, so that the command line, environment variables and the configuration file
-// all produce the same errors.
+// serveFlags returns the flags of the command "serve". Flags for sizes and for shares of memory are
+// strings, and serveConfig parses them. That way the command line, environment variables and the
+// configuration file all produce the same errors.
 func serveFlags() []cli.Flag {
 	text := func(name, value, use string) cli.Flag {
 		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}

@@ -73,8 +73,8 @@ func logDirectory(c *cli.Context) (string, error) {
 	return args[0], nil
 }
 
-// brokerBelow returns the first broker directory that "mirrormq cluster" has created in the
-// directory "data". It returns "" if there is none, or if "data" is itself a broker's directory.
+// brokerBelow returns the first broker directory that "mirrormq cluster" has created in the given
+// directory. It returns "" if there is none, or if the given directory itself belongs to a broker.
 func brokerBelow(data string) string {
 	logs, _ := filepath.Glob(filepath.Join(data, "*", "log", "wal")) // Fails only for a bad pattern, which matches nothing.
 	if len(logs) == 0 || files.IsDirectory(filepath.Join(data, "log")) {

@@ -18,7 +18,7 @@ import (
 // configuration file, or an environment variable.
 type origins struct {
 	flags map[string]string
-	files map[string]string // the same sources, by path, for flags whose value is a file path
+	files map[string]string // for flags whose value is a file path: the source, keyed by that path
 }
 
 // variablesOf returns the origins of the flags that environment variables have set.

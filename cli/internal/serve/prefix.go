@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
-// maxHeldLine is the maximum size of a buffered partial line. A longer line is split.
+// maxHeldLine is the maximum size of a buffered partial line, in bytes. A longer line is split.
 const maxHeldLine = 64 << 10
 
 // prefixes lets several processes share one output stream. It writes whole lines, each prefixed
@@ -21,7 +21,7 @@ type prefixes struct {
 
 func newPrefixes(out io.Writer) *prefixes { return &prefixes{out: out} }
 
-// say writes a line without a name.
+// say writes a line without a process name in front.
 func (p *prefixes) say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

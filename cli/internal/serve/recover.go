@@ -24,11 +24,11 @@ func RecoverCommand() *cli.Command {
 		Name:      "recover",
 		Usage:     "rebuild a cluster from one broker after the majority is lost for good",
 		ArgsUsage: "[OTHER…]",
-		Description: `A cluster that has lost the majority of its brokers confirms nothing. If they won't
-come back, a surviving broker can start a new cluster from its own data. Stop the
-broker, run this command to change its data, and start it as before. Other brokers
-then join with mirrormq serve --join and an empty data directory. The old members
-are excluded for good; their data is not changed.
+		Description: `A cluster that has lost the majority of its brokers confirms nothing. If the lost
+brokers won't come back, a surviving broker can start a new cluster from its own
+data. Stop the broker, run this command to change its data, and start it as before.
+Other brokers then join with mirrormq serve --join and an empty data directory. The
+old members are excluded for good; their data is not changed.
 
 A single broker may lack messages that a majority confirmed, so choose the survivor
 with the most data. To compare them, save the output of --json on each survivor, and
