@@ -17,14 +17,14 @@ type RecordInfo struct {
 	Kind        string // entry, moved, hardstate, synced, front, refill
 	Group       entry.GroupID
 	Term, Index uint64
-	EntryKind   uint8     // Entry.Kind of a record with an entry
+	EntryKind   uint8     // Entry.Kind, if the record holds an entry
 	HardState   HardState // set for a hardstate record
 	Size        int       // payload size in bytes
 }
 
 // Report is the result of Verify.
 type Report struct {
-	Incarnation uint64 // the incarnation; 0 for none
+	Incarnation uint64 // the id of the data directory; 0 if it has none
 	Segments    int
 	Records     int
 	Checkpoints int
@@ -96,7 +96,7 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 }
 
 // gapError is a gap between segments. A gap among the segments that compaction has already dropped
-// is not damage: it means that a power failure undid the removal of some of them but not of others.
+// is not damage: it means that a power failure undid the removal of only some of those segments.
 type gapError struct {
 	DamagedError
 	end uint64

@@ -10,7 +10,7 @@ import (
 const lockName = "lock"
 
 // lockDirectory locks the data directory. The kernel releases the lock when the process
-// ends. Readers of a stopped log set the argument "shared". They treat a directory without a lock
+// ends. Readers of a stopped log ask for a shared lock. They treat a directory without a lock
 // file as unlocked.
 func lockDirectory(dir string, shared bool) (*os.File, error) {
 	path, flags := filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR

@@ -60,7 +60,7 @@ type Log struct {
 	counters counters
 
 	closing sync.Once
-	closed  error // result of Close; valid once the sync.Once "closing" has run
+	closed  error // result of Close; valid once the first call of Close has finished
 }
 
 // Stats is a snapshot of a log's statistics.
@@ -75,7 +75,7 @@ type Stats struct {
 	WrittenBytes   uint64 // since Open, including compaction
 	RewrittenBytes uint64 // copied by compaction since Open
 	Compactions    uint64 // segments that compaction has dropped since Open
-	RepairedBytes  int64  // cut off by Open after the last whole record: preallocated bytes, or a torn record
+	RepairedBytes  int64  // bytes that Open cut off after the last whole record: preallocated space, or a torn record
 }
 
 // counters holds the values of Stats that only grow.
@@ -120,17 +120,17 @@ func (l *Log) Append(a Append) {
 	}
 }
 
-// Pending lets the caller detect a hung disk. The result "ok" reports whether the writer has work,
-// and "since" is when the writer's current stall began. "slowest" is the longest stall of the last
-// few seconds, capped at 1 s. If the current stall is only slightly longer than that, the disk is
-// slow, not hung. Only queued appends count, not calls that are blocked in Append. Pending never
-// waits for I/O.
+// Pending lets the caller detect a hung disk. It returns when the writer's current stall began, the
+// longest stall of the last few seconds (capped at 1 s), and whether the writer has work. If the
+// current stall is only slightly longer than the longest recent stall, the disk is slow, not hung.
+// Only queued appends count as work, not calls that are blocked in Append. Pending never waits for
+// I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor (see Floor): the
-// range that is replayed after a restart. If there is no such entry, the result "last" is the floor
-// and first.Index is last.Index+1. ok is false for a group that the log does not know. Entries count
-// as soon as they are written.
+// range that is replayed after a restart. If there is no such entry, the second result is the floor,
+// and first.Index is last.Index+1. ok is false for a group that the log does not know. Entries are
+// included as soon as they are written.
 func (l *Log) Bounds(id entry.GroupID) (first, last entry.Position, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -199,10 +199,10 @@ func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 	}
 }
 
-// ReleaseExcept releases every entry at or below the floor for which the function "live" returns
-// false. ReleaseExcept is called after a restart and its replay, and after a Checkpoint that
-// replaced the log. It leaves entries above the floor alone: only Release releases those, even
-// during the replay. The function is called without a lock, in no particular order. O(entries below
+// ReleaseExcept releases every entry at or below the floor for which the given function returns
+// false. It calls that function without a lock, in no particular order. ReleaseExcept is called after
+// a restart and its replay, and after a Checkpoint that replaced the log. It leaves entries above
+// the floor alone: only Release releases those, even during the replay. The cost is O(entries below
 // the floor).
 func (l *Log) ReleaseExcept(id entry.GroupID, live func(index uint64) bool) {
 	l.mu.RLock()

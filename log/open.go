@@ -144,11 +144,11 @@ func checkComplete(c *catalog) error {
 	for _, g := range c.sorted() {
 		for i := g.floor.Index + 1; i <= g.last; i++ {
 			if g.places.find(i) == nil {
-				return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: entry %d is missing between %d and %d", g.id, i, g.floor.Index, g.last)}
+				return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: entry %d is missing between the checkpoint at index %d and the last index, %d", g.id, i, g.floor.Index, g.last)}
 			}
 		}
 		if g.hasHard && g.hard.Commit > g.last {
-			return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: ends at %d, before its commit %d", g.id, g.last, g.hard.Commit)}
+			return &DamagedError{File: c.dir, Reason: fmt.Sprintf("group %d: the log ends at index %d, before its commit index %d", g.id, g.last, g.hard.Commit)}
 		}
 	}
 	return nil

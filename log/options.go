@@ -17,9 +17,9 @@ const (
 	// interval. A crash of the process alone loses nothing. Terms and votes are synced as with
 	// Always.
 	Interval
-	// Never syncs only at the end of each segment and leaves the rest to the operating system: a
-	// power failure loses at most the appends in the newest segment. Terms and votes are synced as
-	// with Always.
+	// With the policy Never, the log syncs only at the end of each segment and leaves the rest to the
+	// operating system. A power failure loses at most the appends in the newest segment. Terms and
+	// votes are synced as with Always.
 	Never
 )
 

@@ -3,7 +3,7 @@ package log
 // Preallocation. An fsync after a write that grew the file also waits for the file system's
 // journal, which all writers on the disk share. Such an fsync takes up to twice as long. So records
 // overwrite bytes that the file already has:
-//   - A new segment reuses the file of a dropped one (spares.go).
+//   - A new segment reuses the file of a segment that compaction has dropped (spares.go).
 //   - After a small batch the writer appends zeros for the next batches. Zeroing a whole segment at
 //     once, or ahead of time in the background, was no faster.
 //

@@ -20,17 +20,17 @@ type queue struct {
 		bytes   int    // total size of the waiting and taken appends
 		count   int
 		closed  bool
-		// progress is when the writer last finished a batch, relative to the field "created". The field
-		// "slowest" is the longest time that a batch has recently taken. That time is measured from the end
-		// of the previous batch or from the arrival of the oldest item, whichever is later.
+		// The first field is the time when the writer last finished a batch, relative to queue.created.
+		// The second is the longest time that a batch has recently taken. A batch's time is measured from
+		// the end of the previous batch or from the arrival of the oldest item, whichever is later.
 		progress, slowest time.Duration
 	}
 }
 
 const (
-	// maxSlowest bounds the queue's field "slowest": a disk that takes longer counts as hung.
+	// maxSlowest bounds queue.mu.slowest: a disk that takes longer for a batch counts as hung.
 	maxSlowest = time.Second
-	// slowestMemory is roughly how long the field "slowest" remembers a slow batch.
+	// slowestMemory is roughly how long queue.mu.slowest remembers a slow batch.
 	slowestMemory = 10 * time.Second
 )
 
@@ -86,8 +86,8 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns all waiting appends. It reuses the given slice to collect later appends. The result
-// "closed" is true if no more appends will come.
+// take returns all waiting appends. It reuses the given slice to collect later appends. The second
+// result is true if no more appends will come.
 func (q *queue) take(empty []item) (items []item, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -120,8 +120,8 @@ func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	return 0, false
 }
 
-// noteProgress records that the writer has just finished some work. The argument "since" is when the
-// wait for that work began. REQUIRES: mu held.
+// noteProgress records that the writer has just finished some work. The second argument is the time
+// when the wait for that work began. REQUIRES: mu held.
 func (q *queue) noteProgress(now, since time.Duration) {
 	forgotten := min(1, float64(now-q.mu.progress)/float64(slowestMemory))
 	q.mu.slowest = max(now-since, q.mu.slowest-time.Duration(forgotten*float64(q.mu.slowest)))

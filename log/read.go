@@ -15,12 +15,12 @@ const (
 	rangePlaces = 64
 )
 
-// located is an entry's place (its location on disk) together with its segment. It is valid until
-// the segment is dropped.
+// A located value is an entry's place (its location on disk) together with its segment. The value is
+// valid until the segment is dropped.
 type located struct {
 	place
 	file *segment
-	end  int64 // end of the file's records at lookup time; later bytes may be preallocated
+	end  int64 // offset at which the file's records ended at the time of the lookup; later bytes may be preallocated
 }
 
 // locate returns an entry's place.
@@ -46,14 +46,14 @@ func (l *Log) locateLocked(id entry.GroupID, i uint64) (located, error) {
 
 // Read returns the payload of an entry in dst[:0], after verifying its checksum.
 // Errors: ErrNotFound, a *DamagedError, or an I/O error. It takes one pread and never
-// waits for an fsync. Entries below the floor can be read until they are released.
+// waits for an fsync. Entries below the group's checkpoint can be read until they are released.
 func (l *Log) Read(id entry.GroupID, index uint64, dst []byte) ([]byte, error) {
 	e, err := l.ReadEntry(id, index, dst)
 	return e.Payload, err
 }
 
 // ReadEntry is like Read, but also returns the entry's Kind and Term. Unlike Log.Term, it works
-// below the floor.
+// for entries below the group's checkpoint.
 func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, error) {
 	for {
 		at, err := l.locate(id, index)
@@ -133,7 +133,7 @@ func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) err
 		for k := 0; k < n; k++ {
 			b, err := w.record(l, places[k])
 			if err != nil && !errors.Is(err, ErrClosed) && l.hasLeft(id, i, places[k]) {
-				break // look up the places again from here
+				break // Look up the places again, starting with this entry.
 			} else if err != nil {
 				return err
 			}

@@ -15,10 +15,10 @@ type kind uint8
 const (
 	kindEntry     kind = 1 // a raft entry; discards the group's older entries from its index on
 	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
-	kindHardState kind = 3 // raft's hard state: the header holds term and commit index, the 8-byte payload the vote
+	kindHardState kind = 3 // raft's hard state; the term and commit index are in the header, and the vote is the 8-byte payload
 	kindSynced    kind = 4 // states that all earlier records were synced before this one was written
-	kindFront     kind = 5 // the index field holds a sequence number; all segments before it are dropped
-	kindRefill    kind = 6 // an entry for a future checkpoint; it joins the group once the floor reaches its index
+	kindFront     kind = 5 // the index field holds a sequence number; all segments before that number are dropped
+	kindRefill    kind = 6 // an entry for a future checkpoint; it joins the group once a checkpoint covers its index
 )
 
 func (k kind) String() string {
@@ -42,7 +42,7 @@ func (k kind) String() string {
 const (
 	headerSize = 4 + 1 + 4 + 8 + 8
 	voteSize   = 8
-	// maxRecord keeps a record's size within the 32-bit size field of the type "place".
+	// maxRecord ensures that a record's size fits into the 32-bit field place.size.
 	maxRecord = math.MaxUint32
 	// maxEntryKind is the highest Entry.Kind. The entry's kind shares a byte with the record's kind.
 	// In records written before Entry.Kind existed, the entry's kind is 0.
@@ -85,8 +85,8 @@ func prefixLen(size int64) int {
 
 // placeSeed returns the initial value of a record's CRC. This value makes the checksum cover the
 // record's place (segment and offset), although the record does not store its place. So a record is
-// valid only where it was written. Old records in a reused file are invalid, and so are the records
-// of a log file that a message body contains. The mixing function comes from splitmix64.
+// valid only where it was written. Old records in a reused file are invalid. So are records inside a
+// message body that happens to contain a log file. The mixing function comes from splitmix64.
 func placeSeed(segment uint64, offset int64) uint32 {
 	x := segment*0x9e3779b97f4a7c15 + uint64(offset)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

@@ -20,7 +20,7 @@ type recovery struct {
 	limit           int64 // segment size in bytes
 	catalog         *catalog
 	side            sideIndex // side index of the newest segment
-	syncedRecordDue bool      // the newest record is not of kindSynced, so such a record has to follow
+	syncedRecordDue bool      // the newest record is not of kindSynced, so the writer must add a record of that kind
 	repaired        int64
 	tailRewritten   bool // rewriteTail was called
 
@@ -166,9 +166,9 @@ func (r *recovery) begin(first uint64) error {
 	return errors.Join(f.Close(), r.files.syncDir(r.catalog.dir))
 }
 
-// removeDroppedSegments removes segments that a record of kindFront declares dropped, but that a
-// crash left on disk. It returns true if there were any. Loading then has to start again, since the
-// catalog already holds dead entries from those segments.
+// removeDroppedSegments removes segments that a crash left on disk, although a record of kindFront
+// says that they were dropped. It returns true if there were any. Loading then has to start again,
+// since the catalog already holds dead entries from those segments.
 func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {

@@ -23,7 +23,7 @@ import (
 // If a crash or the loss of the leader interrupts a transfer, the refilled entries stay. They
 // survive reopening and compaction. The next transfer skips them, because a committed entry is the
 // same on every broker. If the group's own log reaches their indexes first, the refilled entries are
-// removed when the floor passes them.
+// removed when the floor (the position of the group's checkpoint) passes them.
 
 // Refill writes live entries at or below the position of a future checkpoint, in any order. The
 // entries must be committed. Refill skips entries that are already refilled, or that the group has at
@@ -31,8 +31,9 @@ import (
 // the group's own entries there. Entries at or below the current floor join the group immediately.
 //
 // Like Append, Refill goes through the writer and shares its group commit and bounds. Payloads must
-// not change until the callback "done" is called. If the log has stopped, the callback gets the error
-// that stopped it. If an entry can't be encoded, it gets ErrInvalidAppend before Refill returns.
+// not change until the callback is called. If the log has stopped, the callback gets the error that
+// stopped the log. If an entry can't be encoded, the callback gets ErrInvalidAppend before Refill
+// returns.
 //
 // Read finds a refilled entry, unless the group has its own entry at that index. Once a Checkpoint
 // has passed the refilled entries, they are live until Release or ReleaseExcept.
@@ -51,8 +52,8 @@ func (l *Log) Refill(id entry.GroupID, entries []Entry, done func(error)) {
 
 // LiveEntries calls fn with the index of each of the group's entries in (after, upto]
 // that has a body and is not released, in ascending order, until fn returns false. An
-// entry that is released meanwhile may be included or not. fn is called without a lock.
-// O(entries up to upto).
+// entry that is released meanwhile may or may not be included. fn is called without a lock. The cost
+// is linear in the number of entries up to the end of the range.
 func (l *Log) LiveEntries(id entry.GroupID, after, upto uint64, fn func(index uint64) bool) {
 	l.mu.RLock()
 	var chunks []uint64
@@ -106,7 +107,7 @@ func (w *writer) needsRefill(id entry.GroupID, i uint64) bool {
 	return w.log.mu.needsRefill(w.log.mu.groups[id], i)
 }
 
-// needsRefill reports whether g would lack entry i after a checkpoint beyond it.
+// needsRefill reports whether g would lack entry i after a checkpoint at a higher index.
 func (c *catalog) needsRefill(g *group, i uint64) bool {
 	if g.refilled.find(i) != nil {
 		return false
@@ -128,7 +129,7 @@ func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replaceme
 }
 
 // replaceLog replaces the group's log with a checkpoint, and adds the refilled entries below the
-// checkpoint to the group. The last element of the argument "replaced" belongs to this checkpoint.
+// checkpoint to the group. The last of the given replacements belongs to this checkpoint.
 func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement) {
 	from := replaced[len(replaced)-1].from
 	for i := from; i <= g.last; i++ {

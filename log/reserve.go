@@ -8,9 +8,9 @@ import (
 
 // The log reserves disk space in two files beside the segments, for use when the disk is full. Each
 // file is as large as a segment and is removed when its space is needed:
-//   - "start" is removed by the next Open, which rewrites the newest segment (tail.go).
-//   - "release" is removed as soon as the disk is full. This makes room for the writes that free
-//     space: acks, and the checkpoints that let compaction drop segments.
+//   - The file startReserve is removed by the next Open, which rewrites the newest segment (tail.go).
+//   - The file releaseReserve is removed as soon as the disk is full. This makes room for the writes
+//     that free space: acks, and the checkpoints that let compaction drop segments.
 //
 // Both files are named like spare files (spares.go), so that every Open removes them.
 

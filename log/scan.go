@@ -54,7 +54,7 @@ func scanRecords(in io.Reader, first uint64, size int64, fn func(record) error) 
 	return nil, nil
 }
 
-// Error makes damage an error, so that scanner.next can return it like an I/O error.
+// Error implements the error interface, so that scanner.next can return a *damage like an I/O error.
 func (d *damage) Error() string { return d.reason.Error() }
 
 type scanner struct {
@@ -72,7 +72,7 @@ func (s *scanner) next() (record, error) {
 	}
 	at := s.offset + int64(prefixLen(size))
 	if at+size > s.size {
-		return record{}, s.damaged("record is cut off: %d bytes of %d", s.size-at, size)
+		return record{}, s.damaged("record is cut off: the file has only %d of its %d bytes", s.size-at, size)
 	}
 	header := s.header[:min(size, headerSize)]
 	if _, err := io.ReadFull(s.in, header); err != nil {
@@ -147,8 +147,8 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 // covers its place in the segment. O(bytes).
 func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
-	// sector. Such a record says only that the valid records before it were synced, so skip it. Skipping
-	// its length can't skip another record, because no record is shorter.
+	// sector. Such a record says only that the valid records before it were synced. So start the search
+	// one synced record's length later. That can't skip another record, because no record is shorter.
 	from := bad.offset + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
@@ -169,7 +169,7 @@ func checkTorn(path string, first uint64, bad *damage) error {
 			}
 			k += j
 			if _, _, err := parseRecord(b[k:k+headerSize], first, from+int64(k)); err == nil {
-				return &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, from+int64(k))}
+				return &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at offset %d marks as synced", bad, from+int64(k))}
 			}
 		}
 		if n < len(b) {

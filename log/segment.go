@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 )
 
-// segment is one file in tidwall/wal's format. Log.mu guards the fields "size", "count" and "live".
+// segment is one file in tidwall/wal's format. Log.mu guards the fields size, count and live.
 type segment struct {
-	id    uint32 // ordinal in this process, from 1; the type "place" refers to segments by this id
+	id    uint32 // ordinal in this process, from 1; place.segment holds this id
 	first uint64 // sequence number of the first record, from 1; it is also the file's name
 	path  string
 	size  int64
-	count uint64 // records
+	count uint64 // number of records
 	live  int64  // bytes of live entries, including length prefixes
 
 	file atomic.Pointer[os.File] // for reading; owned by fileCache
@@ -35,7 +35,7 @@ const maxOpenSegments = 128
 // segment that was opened first.
 type fileCache struct {
 	mu   sync.Mutex
-	ring []*segment // open or dropped segments in order of opening, starting at the index "next"
+	ring []*segment // open or dropped segments in the order of opening; the oldest is ring[next]
 	next int
 	done bool
 }

@@ -18,7 +18,7 @@ import (
 // have to read the segment. The index is built while the segment is written, and takes about 3 bytes
 // per record. doc.go describes its format.
 type sideIndex struct {
-	first uint64 // sequence of the segment's first record
+	first uint64 // sequence number of the segment's first record
 	count uint64
 	end   int64 // size of the segment
 	body  []byte
@@ -91,7 +91,7 @@ func (x *sideIndex) each(fn func(record) bool) error {
 		}
 	}
 	if in.Len() != 0 || end != x.end {
-		return fmt.Errorf("%w: %d bytes left over, records end at %d of %d", errSideIndex, in.Len(), end, x.end)
+		return fmt.Errorf("%w: %d bytes left over; the records end at offset %d in a segment of %d bytes", errSideIndex, in.Len(), end, x.end)
 	}
 	return nil
 }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxSpares is how many files are kept. That is enough: compaction drops about one
-	// segment for each new one.
+	// maxSpares is how many spare files are kept. Two are enough, because compaction drops about one
+	// segment for each new segment.
 	maxSpares   = 2
 	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
 )
@@ -38,8 +38,8 @@ func newSpares(files files, dir string, segmentBytes int) (*spares, error) {
 
 // removeSpares removes the spare files of an earlier process. Such a file may hold unconfirmed
 // records that were written for the same segment that this process begins next. If the file were
-// reused, those records would be valid, and a crash could bring back any that were not yet
-// overwritten.
+// reused, those records would have valid checksums. After a crash, any of them that were not yet
+// overwritten could reappear in the log.
 func removeSpares(files files, dir string) error {
 	found, err := os.ReadDir(dir)
 	for _, f := range found {
@@ -77,7 +77,7 @@ func (s *spares) bytes() (sum int64) {
 // the old segment's name for a file that already holds another segment's bytes.
 func (s *spares) drop(files files, segments []*segment) error {
 	s.mu.Lock()
-	free := maxSpares - len(s.mu.free) // This room can't shrink, because only the compactor adds spares.
+	free := maxSpares - len(s.mu.free) // The number of free slots can't shrink, because only the compactor adds spares.
 	s.mu.Unlock()
 	var kept []spare
 	for _, old := range segments {

@@ -52,7 +52,7 @@ type aioContext struct {
 	context uintptr
 	number  uint32
 	ended   syscall.RawConn
-	eventfd *os.File // owns the descriptor that the field "ended" uses
+	eventfd *os.File // owns the descriptor behind the RawConn above
 	request control
 	list    [1]*control
 	event   event
@@ -155,7 +155,7 @@ func (a *aioContext) probe() error {
 	return nil
 }
 
-// sync syncs a file and waits for the outcome. The result "ended" is false if the sync could not
+// sync syncs a file and waits for the outcome. The first result is false if the sync could not
 // start.
 func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false

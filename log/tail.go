@@ -15,13 +15,14 @@ import (
 //
 // Two cheaper ways do not work:
 //   - Syncing, and then reading the records back from the disk. Below the file system there may be
-//     another cache that has failed in the same way, such as the cache of a virtual machine's host.
+//     another cache, such as the cache of a virtual machine's host, that also holds pages that it
+//     failed to write.
 //   - Writing the same bytes to the same place. ext4 (Linux 6.18) syncs them successfully. But if
 //     blocks were newly allocated when the first fsync failed, ext4 leaves them marked as never
 //     written. After the next boot they read as zeros.
 //
-// Older segments need none of this. Each was synced before the next one began, and if
-// that fsync failed there is no next one.
+// Older segments need no rewriting. Each was synced before the next segment began. If that fsync had
+// failed, no next segment would exist.
 
 // rewrittenName is the new file's name until it is renamed. If a crash leaves it
 // behind, it is removed like a spare file.
@@ -62,7 +63,7 @@ func (r *recovery) loadTail(s *segment) error {
 	}
 	if s.size >= r.limit {
 		// The crash came before the next segment began. Begin that segment here, so that tidwall/wal does
-		// not have to load the full one, which may hold a huge body.
+		// not have to load the full segment, which may hold a huge message body.
 		old := r.side
 		r.side = sideIndex{}
 		if err := r.begin(s.first + s.count); err != nil {

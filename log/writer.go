@@ -16,7 +16,7 @@ const (
 	// nearBoundBatchBytes replaces batchBytes while disk usage is close to the limit that compaction
 	// enforces (see Options.SlackBytes).
 	nearBoundBatchBytes = 512 << 10
-	// keepBytes is the largest batch whose buffer is kept for the next one.
+	// keepBytes is the size of the largest batch whose buffer is kept for the next batch.
 	keepBytes = 8 << 20
 )
 
@@ -29,7 +29,7 @@ type writer struct {
 	tasks     chan *task
 	done      chan struct{}
 
-	checkpointing sync.Mutex // held by Log.Checkpoint, not used by the writer
+	checkpointing sync.Mutex // held by Log.Checkpoint; the writer's goroutine does not use it
 
 	side         sideIndex // side index of the newest segment
 	batch        batch
@@ -54,7 +54,7 @@ type staged struct {
 // task is work that the compactor or a checkpoint gives to the writer.
 type task struct {
 	rewritten []liveRecord
-	front     *segment     // if set: drop the segments before it
+	front     *segment     // if set, the segments before this segment are dropped
 	run       func() error // if set: called once all earlier appends are durable
 	done      chan<- error // capacity 1
 }
@@ -90,7 +90,7 @@ func (w *writer) run() {
 	}
 	var spare []item
 	for {
-		// Take the task before the appends, so that "items" includes every append that came before the task.
+		// Take the task first, so that the appends taken below include all that came before the task.
 		var t *task
 		select {
 		case t = <-w.tasks:
@@ -155,9 +155,9 @@ func (w *writer) commitAll(items []item, t *task) {
 	}
 }
 
-// stall returns the next task, or nil if there is none. While disk usage is above its bound,
-// stall waits until a task arrives, usage falls below the bound, or maxStall has passed.
-// This slows appends down without ever stopping them, so compaction keeps up with any
+// stall returns the next task, or nil if there is none. While disk usage is above the limit that
+// compaction enforces, stall waits until a task arrives, usage falls below that limit, or maxStall
+// has passed. This slows appends down without ever stopping them, so compaction keeps up with any
 // rate of appends.
 func (w *writer) stall() *task {
 	m := w.log.compactor
@@ -232,7 +232,7 @@ func (w *writer) commit(items []item, t *task) {
 }
 
 // stage encodes a batch. The entries that compaction copies must come before the appends. An append
-// may discard a conflicting entry, and a later copy of that entry would bring it back.
+// may discard a conflicting entry, and a copy written after that append would restore the entry.
 func (w *writer) stage(items []item, t *task) error {
 	if t != nil {
 		w.stageTask(t)
@@ -264,7 +264,7 @@ func (w *writer) stageAppend(a *Append) error {
 			lowest = g.writeLast + 1
 		}
 		if e.Index < lowest || e.Index > max(g.writeLast, floor)+1 {
-			return fmt.Errorf("%w: group %d: index %d after entries %d…%d", ErrInvalidAppend, a.Group, e.Index, floor+1, g.writeLast)
+			return fmt.Errorf("%w: group %d: an entry with index %d can't be appended to entries %d…%d", ErrInvalidAppend, a.Group, e.Index, floor+1, g.writeLast)
 		}
 		if err := checkEntry(a.Group, e); err != nil {
 			return err
@@ -309,7 +309,7 @@ func (w *writer) stageEntry(k kind, id entry.GroupID, e *Entry) {
 	w.add(record{kind: k, entryKind: e.Kind, group: id, term: e.Term, index: e.Index}, e.Payload, place{})
 }
 
-// group returns a group and the index of its floor.
+// group returns a group and the index of its floor, which is the position of its checkpoint.
 func (w *writer) group(id entry.GroupID) (*group, uint64) {
 	w.log.mu.RLock()
 	g := w.log.mu.groups[id]

@@ -42,7 +42,8 @@ func rpms(r *release, out string) ([]string, error) {
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"
-		// The service would create this directory when it first starts, but serve --check may run earlier.
+		// The service would create this directory when it first starts, but a user may run
+		// `mirrormq serve --check` before that.
 		info.Contents = append(info.Contents, &files.Content{
 			Destination: "/var/lib/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, Owner: "mirrormq", Group: "mirrormq"},
 		})

@@ -22,8 +22,8 @@ import (
 	"strings"
 )
 
-// maker builds one kind of package for all platforms. It writes the files to the directory "out" and
-// returns their names.
+// maker builds one kind of package for all platforms. It writes the files to the output directory
+// and returns their names.
 type maker func(r *release, out string) (names []string, err error)
 
 var makers = map[string]maker{"archives": archives, "deb": debs, "rpm": rpms, "image": image, "sbom": sboms}
@@ -118,7 +118,7 @@ func writeSums(out string, names []string) error {
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }
 
-// save creates a file in the directory "out", and calls the function "write" to fill it. It removes
+// save creates a file in the output directory, and calls the given function to fill it. It removes
 // the file on failure.
 func save(out, name string, write func(io.Writer) error) ([]string, error) {
 	path := filepath.Join(out, name)

@@ -33,7 +33,7 @@ func sboms(r *release, out string) (names []string, err error) {
 	return names, nil
 }
 
-// pageParts returns the npm packages that are bundled in the operators' page.
+// pageParts returns the npm packages that are bundled in the operators' web page.
 func (r *release) pageParts() (parts []cyclonedx.Component, err error) {
 	const path = "internal/page/web/package.json"
 	text, err := os.ReadFile(r.source(path))

@@ -37,7 +37,8 @@ func (m *Machine) forgetTime(index uint64) {
 }
 
 // EnqueuedAt returns when a message was enqueued, in Unix nanoseconds and accurate to a second, or 0 if
-// unknown. For a message that was relocated from another group, it returns the time of arrival here.
+// unknown. For a message that was relocated from another group, it returns the time at which the
+// message arrived in this group.
 func (m *Machine) EnqueuedAt(message Message) int64 {
 	at, _ := m.entryTimes.floor(message.Ref.Index)
 	return at

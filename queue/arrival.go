@@ -13,22 +13,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// A queue is relocated here from another group in these steps:
+// A queue is relocated to this group from another group (its "former group") in these steps:
 //
 //  1. The op Adopt creates the queue with all its state except the messages.
 //  2. New messages get ids above the former group's last id. They are not delivered yet.
 //  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
-//  4. The op Arrived says that all those messages are here. A message that is requeued in the former
-//     group later also comes here, and keeps its position.
+//  4. The op Arrived says that all those messages have arrived. A message that is later requeued in
+//     the former group also moves to this group, and keeps its position.
 //
 // A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed
-// until the consumers have reattached here, so that the same consumer stays active.
+// until the consumers have reattached in this group, so that the same consumer stays active.
 
 // arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
 	number   uint64 // distinguishes the queue from an earlier queue with the same id
-	since    int64  // batch time of Adopt
+	since    int64  // time of the batch that held the op Adopt
 	complete bool   // the op Arrived was applied
 	// limits holds, for each priority level (by rank), the last message id in the former group.
 	limits     []entry.MessageID
@@ -82,8 +82,8 @@ func (q *queueState) number() uint64 {
 }
 
 // AppendAdopt appends the op with which another group takes over a queue. It returns false if the
-// queue does not exist. The caller picks the argument "number" at random. The op captures the queue's
-// current state, so publishes must be held back until the other group has the queue.
+// queue does not exist. The caller picks the number at random. The op captures the queue's current
+// state, so publishes must be held back until the other group has the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
 	q := m.find(id)
 	if q == nil {
@@ -132,9 +132,9 @@ const RelocationPriority = math.MinInt32
 
 // AppendDepart appends the op Depart, which says that the queue's ready messages are about to be
 // copied to its next group. From then on only a consumer with RelocationPriority gets these messages,
-// and none of them expires or is dropped here. Without this rule, a message could be dead-lettered in
-// both groups, because a later leader can't tell which messages were copied. AppendAbandon explains
-// the argument "number". Brokers read the op from format level 2 on.
+// and none of them expires or is dropped in this group. Without this rule, a message could be
+// dead-lettered in both groups, because a later leader can't tell which messages were copied. For the
+// last argument, see AppendAbandon. Brokers understand the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }
@@ -145,12 +145,13 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 	return q != nil && q.departed
 }
 
-// AppendArrived appends the op Arrived, which says that all ready messages of the former group are here.
+// AppendArrived appends the op Arrived, which says that all ready messages of the former group have
+// reached this group.
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
-// AppendAbandon appends the removal of a queue that was relocated to another group. The argument
-// "number" must match queueState.number. If the queue has come back since, it has a different number
-// and the op does nothing.
+// AppendAbandon appends the removal of a queue that was relocated to another group. The last argument
+// must match queueState.number. If the queue has come back since, it has a different number and the
+// op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
@@ -224,8 +225,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	}
 }
 
-// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The result
-// "known" is false if the publish's sequence number is too old to check.
+// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The second
+// result is false if the publish's sequence number is too old to check.
 func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true
@@ -262,8 +263,9 @@ func (q *queueState) hadPublish(op *Op) bool {
 	return enqueued
 }
 
-// tooOldForQueue refuses a publish whose sequence number is below a deduplication window that one of
-// the publish's queues brought from a former group. It reports whether it refused the publish.
+// tooOldForQueue refuses a publish whose sequence number is too old for one of its queues. That is
+// the case if the number is below a deduplication window that the queue brought from a former group.
+// tooOldForQueue reports whether it refused the publish.
 func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
@@ -281,8 +283,8 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id than messages that
-// were already delivered.
+// The method arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id than
+// messages that were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Relocated {
 		dq, id := d.open(m.Queue), uint64(m.Message)

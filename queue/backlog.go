@@ -46,9 +46,9 @@ type backlogCursor struct {
 	record record
 }
 
-// Backlog returns a reader for the queues for which the function "keep" returns true, or for all queues
-// if that function is nil. Remaining TTLs are measured from the time "now", in Unix nanoseconds. The
-// reader consumes the snapshot and frees messages as it goes.
+// Backlog returns a reader for the queues that the given function accepts, or for all queues if that
+// function is nil. Remaining TTLs are measured from the given time, in Unix nanoseconds. The reader
+// consumes the snapshot and frees messages as it reads them.
 func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 	b := &Backlog{now: max(now, s.now), recipients: len(s.recipients) > 0, entryTimes: s.entryTimes}
 	for i := range s.queues {

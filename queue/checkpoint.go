@@ -141,8 +141,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	return out.err
 }
 
-// version returns the oldest checkpoint version that can hold the state. So if the previous release
-// can read all ops that were applied, it can also read the checkpoint.
+// version returns the oldest checkpoint version that can hold the state. So if an older broker can
+// read all ops that were applied, it can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):

@@ -17,9 +17,9 @@ type chunk[V comparable] struct {
 	keys []uint32 // ascending. Invariant: cap(keys) == cap(vals) == the size of a class
 	vals []V      // one value per key; zero if the key was deleted
 	live int      // keys not deleted. Invariant: > 0 while in a table
-	// first is the first slot that is live. Invariant: all slots before it are deleted.
+	// The first slot that is live. Invariant: all slots before it are deleted.
 	first int
-	epoch uint64 // the table's epoch at creation; a snapshot shares chunks of older epochs
+	epoch uint64 // the table's epoch when the chunk was created; chunks of older epochs are shared with a snapshot
 }
 
 func (c *chunk[V]) full() bool            { return len(c.keys) == cap(c.keys) }
@@ -34,7 +34,7 @@ func (c *chunk[V]) push(key uint64, v V) {
 	c.live++
 }
 
-// pushLive appends the live keys of the chunk "from". They must be above all keys of c.
+// pushLive appends the live keys of another chunk to c. They must be above all keys of c.
 func (c *chunk[V]) pushLive(from *chunk[V]) {
 	var zero V
 	for slot := from.first; slot < len(from.keys); slot++ {

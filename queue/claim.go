@@ -12,7 +12,7 @@ type Browsed struct {
 	EnqueuedAt  int64 // see Machine.EnqueuedAt
 }
 
-// Browse calls fn for a queue's messages in id order, starting at the id "from", until fn returns
+// Browse calls fn for a queue's messages in id order, starting at the given id, until fn returns
 // false. Browsing does not count as a delivery. Browse skips messages that are being settled or were
 // dropped.
 func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {

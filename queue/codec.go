@@ -15,8 +15,8 @@ const batchVersion = 1
 // Kind is the type of an op.
 type Kind uint8
 
-// The kinds of op. Their values are stored in the log, so never change one. No release has written
-// the values 7 and 8.
+// The kinds of op. Their values are stored in the log, so never change one. No released version has
+// written the values 7 and 8.
 const (
 	Enqueue Kind = 1 // put one message in one or more queues
 	Settle  Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
@@ -26,7 +26,7 @@ const (
 	Purge   Kind = 6 // remove all messages up to an id, with exceptions
 	// EnqueueExpiring is an Enqueue of a message with an expiration of its own.
 	EnqueueExpiring Kind = 9
-	// ProducerSequence precedes an enqueue: it carries the producer and its sequence.
+	// ProducerSequence precedes an enqueue: it carries the producer and the publish's sequence number.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
 	ProducerSequence Kind = 10
 	// Reserve raises a queue's delivery high-water mark.
@@ -52,9 +52,9 @@ const (
 	// Restored precedes an enqueue: the message comes from a backup. Batch.NextOp returns both as
 	// one Op with the enqueue's kind.
 	Restored Kind = 20
-	// Adopt creates a queue that is relocated here from another group. Relocated precedes the enqueue
-	// of each of the queue's messages, in the same way as Restored. Arrived records that all messages are
-	// here. See arrival.go.
+	// Adopt creates a queue that is relocated to this group from another group. Relocated precedes the
+	// enqueue of each of the queue's messages, in the same way as Restored. Arrived records that all
+	// messages have reached this group. See arrival.go.
 	Adopt     Kind = 21
 	Relocated Kind = 22
 	Arrived   Kind = 23
@@ -82,7 +82,7 @@ func (k Kind) String() string {
 	return "invalid"
 }
 
-// AppendBatch appends the head of a batch whose submissions follow. The argument "now" is the
+// AppendBatch appends the head of a batch whose submissions follow. The second argument is the
 // leader's time in Unix nanoseconds.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
@@ -119,9 +119,10 @@ func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.
 // AppendProducerSequence appends the producer and sequence number of the enqueue that the caller
 // appends next. The message is enqueued only once, no matter how often it is retried, or in which
 // submission. A sequence number that is at least ProducerWindow below the producer's highest is refused
-// with TooOld. If a full queue refuses the publish, it is in none of its queues, and may be retried.
+// with TooOld. If a full queue refuses the publish, no queue gets the message, and the producer may
+// retry.
 //
-// A producer is identified by vhost, user and name. Release 0.1.0 omits the user: see doc.go.
+// A producer is identified by vhost, user and name. Version 0.1.0 omits the user: see doc.go.
 //
 // REQUIRES: len(producer) is 1 to 255, len(vhost) and len(user) at most 255, sequence 1 to
 // maxSequence.
@@ -185,9 +186,9 @@ func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []by
 	return appendRanges(appendOp(dst, DeleteEmpty, q), notReady)
 }
 
-// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in the ranges
-// "except". Dispatcher.PurgeArguments returns both arguments. The result has the number of messages
-// removed.
+// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in the given
+// ranges. Dispatcher.PurgeArguments returns that id and those ranges. The op's result has the number
+// of messages removed.
 func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Purge, q), uint64(upto))
 	return appendRanges(dst, except)

@@ -32,12 +32,12 @@ type consumer struct {
 	Consumer
 	queue        *dispatchQueue
 	channel      *channel
-	slot         uint32   // its number in dispatchQueue.owners
+	slot         uint32   // the number that stands for this consumer in dispatchQueue.owners
 	unacked      uint32   // unsettled deliveries, not counting NoAck
 	unwritten    uint32   // deliveries that wait for Credit
 	forGet       bool     // it is the placeholder for Get
-	detached     bool     // it is gone, but its channel still has some of its deliveries
-	woken        bool     // it left channel.waiting and has received nothing since
+	detached     bool     // the consumer is gone, but its channel still holds some of its deliveries
+	woken        bool     // the consumer left channel.waiting and has received nothing since
 	pauses       uint32   // see Dispatcher.Pause
 	lostAnswers  []uint64 // if forGet is set: Get responses that were lost in transit
 	channelIndex int      // its place in channel.consumers
@@ -67,9 +67,9 @@ type channel struct {
 	closing   bool
 	suspended bool // see Dispatcher.Suspend
 
-	// The list "waiting" holds consumers whose turn came while the prefetch was used up. Each settled
-	// delivery wakes one of them. A woken consumer that finds no message wakes the next, so free
-	// prefetch never goes unused.
+	// This list holds consumers whose turn came while the prefetch was used up. Each settled delivery
+	// wakes one of them. A woken consumer that finds no message wakes the next, so free prefetch never
+	// goes unused.
 	waiting consumerList
 }
 
@@ -141,10 +141,10 @@ func (c *consumer) leaveList() {
 
 // dispatchQueue is a queue as the dispatcher sees it.
 //
-// Invariants: the tables "owners" and "requeued" hold disjoint sets of the queue's messages. Each
-// priority level has a cursor. Requeued messages are below their level's cursor, and every message
-// below the cursor is in one of the two tables. So a message is ready if it is requeued, or if it is
-// at or above the cursor and has no owner.
+// Invariants: the two tables below hold disjoint sets of the queue's messages. Each priority level
+// has a cursor. Requeued messages are below their level's cursor, and every message below the cursor
+// is in one of the two tables. So a message is ready if it is requeued, or if it is at or above the
+// cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
 	owners   table[uint32]   // owner of each message that is not ready: a consumer's slot, or the constant settling or requeuing
@@ -157,7 +157,7 @@ type dispatchQueue struct {
 	serviceQueue []*consumerList
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
-	exclusive    bool        // its only consumer is exclusive
+	exclusive    bool        // the queue's only consumer is exclusive
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 
@@ -177,7 +177,7 @@ type dispatchQueue struct {
 	proposed         totals        // changes of the unacked count that are proposed and not applied; negative values wrap around
 	proposedCapacity uint64        // the capacity that was reported last
 
-	removable    [causeCount][]entry.Range // settling messages for the next Removable
+	removable    [causeCount][]entry.Range // messages that the next call of Removable reports; they are marked as settling
 	hasRemovable bool                      // in Dispatcher.removable
 }
 

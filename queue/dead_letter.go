@@ -22,8 +22,8 @@ const (
 // receivedLetters records which dead letters a queue has received.
 type receivedLetters struct {
 	streams map[uint64]letterStream // by Death.Stream
-	// The field "forgotten" is the latest Death.At of all forgotten streams, or 0. The queue can't detect
-	// duplicates of dead letters that died at or before that time.
+	// The latest Death.At of all forgotten streams, or 0. The queue can't detect duplicates of dead
+	// letters that died at or before that time.
 	forgotten int64
 }
 
@@ -39,7 +39,7 @@ type letterStream struct {
 
 type sequenceRun struct{ first, last uint64 }
 
-// The method "from" returns the index of the first run that ends at or after a sequence.
+// This method returns the index of the first run that ends at or after the given sequence number.
 func (s *letterStream) from(sequence uint64) int {
 	return sort.Search(len(s.runs), func(i int) bool { return s.runs[i].last >= sequence })
 }
@@ -64,9 +64,9 @@ func (s *letterStream) add(r sequenceRun) {
 }
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
-// target queue accepts the dead letter once, however often it is retried. The argument "settled" is
-// the sequence up to which all dead messages have left the source queue. Brokers read the op from
-// format level 2 on.
+// target queue accepts the dead letter once, however often it is retried. The last argument is the
+// sequence number up to which all dead messages have left the source queue. Brokers understand the op
+// from format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
@@ -187,7 +187,7 @@ func (r *receivedLetters) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// restore decodes the data that the method "append" wrote.
+// restore decodes the data that receivedLetters.append wrote.
 func (r *receivedLetters) restore(in *blockReader) {
 	r.forgotten = in.time()
 	for range in.uvarint() {

@@ -30,18 +30,18 @@ type loggedDeath struct {
 }
 
 // AppendDie appends an op that marks messages as dead, so that no later leader delivers them. Their
-// sequences start at the argument "first" and follow the order of the ranges. Messages that are gone
-// or already dead are ignored. Brokers read the op from format level 2 on.
+// sequence numbers start at the given number and follow the order of the ranges. Messages that are
+// gone or already dead are ignored. Brokers understand the op from format level 2 on.
 //
-// REQUIRES: the dispatcher has marked the messages as settling, and "first" is above the sequences of
-// the queue's dead messages.
+// REQUIRES: the dispatcher has marked the messages as settling, and the given number is above the
+// sequence numbers of the queue's dead messages.
 func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ranges []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Die, q), uint64(why))
 	dst = binary.AppendUvarint(binary.LittleEndian.AppendUint64(dst, stream), first)
 	return appendRanges(dst, ranges)
 }
 
-// die applies a Die.
+// die applies the op Die.
 func (m *Machine) die(q *queueState, op *Op) {
 	next := loggedDeath{op.Death, op.Cause}
 	next.At = m.now

@@ -38,13 +38,13 @@ type Op struct {
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
 	Number   uint64          // Adopt, Depart, Abandon: see queueState.number
 	Cause    Cause           // Die
-	Death    Death           // Die: the first message's death, without At; enqueues: Sequence is 0 unless it is a dead letter
+	Death    Death           // Die: the first message's death, without At; enqueues: Death.Sequence is 0 unless the message is a dead letter
 	settled  uint64          // dead letters: see AppendDeadLetter
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
-	queues   []byte          // enqueues: 8 bytes each
+	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
 	// producer is the producer key of an enqueue with a Sequence: see splitProducer. withoutUser is
-	// the same key minus the user, as release 0.1.0 wrote it. It is nil if the key has no user.
+	// the same key minus the user, as version 0.1.0 wrote it. It is nil if the key has no user.
 	producer, withoutUser []byte
 }
 
@@ -56,7 +56,7 @@ func (o *Op) QueueAt(i int) entry.QueueID {
 	return entry.QueueID(binary.LittleEndian.Uint64(o.queues[8*i:]))
 }
 
-// Producer returns the producer of an enqueue that has a Sequence. The result "user" is nil if the
+// Producer returns the producer of an enqueue that has a Sequence. The last result is nil if the
 // producer has no user.
 func (o *Op) Producer() (vhost, producer, user []byte) { return splitProducer(o.producer) }
 
@@ -98,7 +98,7 @@ func (b *Batch) Open(payload []byte) error {
 	return b.Err()
 }
 
-// close releases the payload, and the range buffer if it has grown too large to keep.
+// close releases the payload. It also releases the range buffer if that has grown too large to keep.
 func (b *Batch) close() {
 	*b = Batch{ranges: b.ranges}
 	if cap(b.ranges) > 1<<16 {

@@ -2,8 +2,8 @@ package queue
 
 import "slices"
 
-// ProducerWindow is the number of sequences remembered per producer, counting down from the
-// producer's highest sequence.
+// ProducerWindow is how many sequence numbers are remembered per producer, counting down from the
+// producer's highest sequence number.
 const ProducerWindow = 8192
 
 // maxSequence is the highest sequence that a publish may have.
@@ -23,7 +23,7 @@ type dedupWindow struct {
 // base returns the sequence of the first bit in w.words. It is a multiple of 64.
 func (w *dedupWindow) base() uint64 { return (w.highest/64 + 1 - uint64(len(w.words))) * 64 }
 
-// The method "below" reports whether seq lies below the window. It is then unknown whether seq was
+// This method reports whether seq lies below the window. In that case it is unknown whether seq was
 // enqueued.
 func (w *dedupWindow) below(seq uint64) bool { return seq+ProducerWindow <= w.highest }
 

@@ -13,7 +13,7 @@ type Delivery struct {
 	Queue       entry.QueueID
 	Message     entry.MessageID
 	Ref         entry.Ref
-	Deliveries  uint32 // how often it was requeued before
+	Deliveries  uint32 // how often the message was requeued before
 	Redelivered bool
 	NoAck       bool // the message is already settling; the caller proposes a Settle once the delivery is written
 }
@@ -115,12 +115,12 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 }
 
 // Get gives the ready message with the lowest id to a channel, ignoring the channel's limits.
-// The result "remaining" is the number of messages still ready, including expired messages that have
-// not reached the head of the queue.
+// It also returns the number of messages still ready, including expired messages that have not
+// reached the head of the queue.
 //
-// If "ok" is false and "remaining" is 0, nothing is ready or there is no such queue. If "ok" is false
-// and "remaining" is not 0, the next message lies above the high-water mark: the caller may retry Get
-// once the ops of AppendReserves are applied.
+// If Get returns false and that number is 0, nothing is ready or there is no such queue. If Get
+// returns false and that number is not 0, the next message lies above the high-water mark. The caller
+// may then retry Get once the ops of AppendReserves are applied.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)

@@ -41,8 +41,8 @@ type Dispatcher struct {
 	requeuedPool pool[uint8]
 	cancelled    []Consumer // reused for the result of Applied
 
-	// Work lists, each with the method that drains it. A queue has a flag per list, so that it is
-	// listed once.
+	// Work lists. Each comment begins with the method that drains the list. A queue has a flag per
+	// list, so that it is listed only once.
 	pending        []*dispatchQueue // DispatchPending: messages or consumers may be ready
 	removable      []*dispatchQueue // Removable: the queue has messages to remove
 	inherited      []*dispatchQueue // removeInherited: an earlier leader may have left removals unfinished
@@ -75,8 +75,8 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	return d
 }
 
-// Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. The last one is
-// also returned if the consumer is exclusive and the queue has a single active consumer.
+// Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. ErrExclusiveUse
+// is also returned if the consumer is exclusive and the queue has a single active consumer.
 func (d *Dispatcher) Attach(spec Consumer) error {
 	if spec.ID == 0 || d.consumers[spec.ID] != nil {
 		return ErrConsumer
@@ -123,9 +123,8 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 }
 
-// SetChannelPrefetch limits the unacked deliveries that the consumers of a channel have
-// together (basic.qos with global); 0 is no limit. Answers to Get and deliveries without ack
-// don't count.
+// SetChannelPrefetch limits the total unacked deliveries of a channel's consumers (basic.qos with the
+// global flag); 0 means no limit. Answers to Get and no-ack deliveries don't count.
 func (d *Dispatcher) SetChannelPrefetch(id ChannelID, prefetch uint32) {
 	ch := d.channel(id)
 	ch.prefetch = prefetch
@@ -170,8 +169,8 @@ func (d *Dispatcher) Consumers(q entry.QueueID) int {
 	return 0
 }
 
-// PurgeArguments returns the AppendPurge arguments that remove the messages ready now. These
-// messages are purged even if they are delivered before the purge is applied.
+// PurgeArguments returns the arguments with which AppendPurge removes the messages that are ready now.
+// These messages are purged even if they are delivered before the purge is applied.
 func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, except []entry.Range) {
 	s := d.machine.find(q)
 	if s == nil {

@@ -63,8 +63,8 @@
 //	   Removable (expired, queue too long,                Settle applied
 //	   requeued too often), delivery without ack
 //
-// A message is requeuing until its Requeue op is applied.
-// Every state except "ready" counts as unacked.
+// A message stays in the requeuing state until its Requeue op is applied. Every state except the
+// ready state counts as unacked.
 //
 // # Replicated state and leader-only state
 //
@@ -87,20 +87,20 @@
 // A delivery must be marked as redelivered if a client may have seen the message before. The rules:
 //
 //  1. A message that was requeued is redelivered. Its delivery count says so.
-//  2. Before a message leaves the leader, two things are in the log: its id is at most
-//     the queue's delivery high-water mark (Reserve), and the session of the consumer's
-//     gateway is a recipient (AddRecipient), which means that it may hold deliveries. The
-//     mark runs ahead of deliveries, so that they rarely wait for the log.
+//  2. Before a message leaves the leader, the log records two things. First, the queue's delivery
+//     high-water mark is at least the message's id (Reserve). Second, the session of the consumer's
+//     gateway is a recipient (AddRecipient), which means that it may hold deliveries. The mark is
+//     raised in advance, so that deliveries rarely wait for the log.
 //  3. A session stops being a recipient (RemoveRecipient) when all its messages are settled or
 //     requeued.
 //  4. Each recipient reports its unacked messages to a new leader. If all answer, the leader
 //     knows exactly which messages clients may have seen.
-//  5. If a recipient doesn't answer, all messages up to the high-water marks are
+//  5. If a recipient doesn't answer, all messages up to the high-water marks are marked as
 //     redelivered (MarkRedelivered). That includes undelivered messages, but none that
 //     are enqueued later. Delivery counts don't change.
 //  6. If all recipients answered, a message that no channel holds may still precede a message
-//     that was delivered. The earlier message was then lost between the old leader and one of
-//     several consumers. It is marked as redelivered, since its next consumer may have seen
+//     that was delivered. In that case the earlier message was lost between the old leader and one
+//     of several consumers. It is marked as redelivered, since its next consumer may have seen
 //     later messages: see Recovered.
 //
 // # Batch: the payload of one log entry
@@ -146,8 +146,9 @@
 //
 // (n) is a little-endian integer of n bytes, (v) an unsigned varint, (z) a signed one.
 // Content is an encoded entry.Content; an enqueue to several queues of the group carries
-// it once. The field "now" is the leader's clock in nanoseconds of the Unix epoch. A message that has
-// an expiration, or comes to a queue with a TTL, expires at "now" plus the smaller of the two.
+// it once. The batch's time, now(8), is the leader's clock in nanoseconds of the Unix epoch. A message
+// may have its own expiration, and its queue may have a TTL. The message expires at the batch's time
+// plus the smaller of the two.
 // An empty payload is an empty batch (raft's own entries at the start of a term).
 //
 // # Producers
@@ -163,8 +164,8 @@
 //   - A publish that no queue took, because its queues are gone, is not remembered.
 //
 // A producer is identified by vhost, user and name, so another user can't use up its numbers.
-// Release 0.1.0 did not record the user (op 10, instead of op 19). The sequences that it recorded stay
-// under the key of vhost and name for a day after the upgrade. Lookups check that key too, so a
+// Version 0.1.0 did not record the user (it wrote op 10 instead of op 19). The numbers that it recorded
+// stay under the key of vhost and name for a day after the upgrade. Lookups check that key too, so a
 // publish that is retried after the upgrade is recognized. A duplicate is still possible in one
 // case: the retry (with a user) is enqueued, and the first copy (without a user) arrives after it.
 //
@@ -188,9 +189,9 @@
 // maxStreamRuns runs of sequences. A dead letter that may belong to a forgotten stream is enqueued.
 // That letter and the messages before it are marked as redelivered.
 //
-// The deduplication for producers is not reused here, because it would lose dead letters: it refuses
-// a sequence below the window, it keeps one record for the whole group, and with it one full queue
-// keeps a message out of all the other queues.
+// The deduplication for producers is not reused here, because it would lose dead letters in three
+// ways. It refuses a sequence below the window. It keeps one record for the whole group. And it lets
+// one full queue keep a message out of all the other queues.
 //
 // # Priorities
 //
@@ -253,7 +254,7 @@
 // queue with priorities, a message may lie in an earlier entry than the previous message,
 // so the difference of their indexes is signed (z).
 //
-// No release wrote versions 1 to 5. These older versions are read too:
+// No released broker wrote checkpoint versions 1 to 5. These older versions are still read:
 //
 //	6  without users of producers: written while no producer has a user
 //	7  without arrivals: written while no queue has come from another group
