@@ -108,7 +108,7 @@ func exchangeCommand() *cli.Command {
 	}}
 }
 
-// named finds a subcommand of the command "group", renames the subcommand and returns it.
+// named finds a subcommand in a group of commands, renames the subcommand and returns it.
 func named(group *cli.Command, subcommand, name string) *cli.Command {
 	for _, c := range group.Subcommands {
 		if c.Name == subcommand {

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// benchCommand stands in for the load generator, which the build tag nobench leaves out.
+// benchCommand stands in for the load generator, which is left out of builds with the tag nobench.
 func benchCommand() *cli.Command {
 	return &cli.Command{
 		Name: "bench", Hidden: true, SkipFlagParsing: true,

@@ -10,7 +10,7 @@ import (
 // typedWord is the last word of a line as it was typed.
 type typedWord struct {
 	raw        string
-	quote      byte // the open quote: ' or ", or 0 for none
+	quote      byte // the quote that is still open (' or "), or 0 for none
 	redirected bool // the word is the target of a redirection: > word
 }
 
@@ -79,9 +79,9 @@ func variableAt(text string) string {
 	return text[:end]
 }
 
-// complete returns the escaped string that bash must insert to turn the word into the argument
-// "text". The argument "replaced" is the suffix of the word that bash overwrites: bash completes
-// only the part after the last ":" or "=".
+// complete returns the escaped string that bash must insert to turn the word into the given text.
+// The second argument is the suffix of the word that bash overwrites, because bash completes only
+// the part after the last ":" or "=".
 func (w *typedWord) complete(text, replaced string) string {
 	kept, _ := splitLine(strings.TrimSuffix(w.raw, replaced))
 	text = strings.TrimPrefix(text, kept[0])

@@ -22,12 +22,12 @@ type suggester struct {
 	at    *cli.Command
 	given map[string]string // flag values, keyed by the flag's first name
 	args  []string
-	// ask fetches object names from a broker. "things" is the kind of object, such as "queues".
+	// ask fetches from a broker the names of one kind of object, such as "queues".
 	ask func(s *suggester, things, prefix string) []suggestion
 }
 
-// suggest returns the completions of the last word; that word may be empty. The result "files" is
-// true if the shell should complete file names instead.
+// suggest returns the completions of the last word, which may be empty. The second result is true
+// if the shell should complete file names instead.
 func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	before, current := words[:len(words)-1], words[len(words)-1]
 	pending, flags := s.read(before)
@@ -52,8 +52,8 @@ func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	return slices.DeleteFunc(list, func(o suggestion) bool { return !strings.HasPrefix(o.text, current) }), files
 }
 
-// read parses the words before the word that is being completed. The result "pending" is the flag
-// that still needs a value, if any. The result "flags" reports whether the next word may be a flag.
+// read parses the words before the word that is being completed. It returns the flag that still
+// needs a value, if any, and reports whether the next word may be a flag.
 func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 	s.given, flags = map[string]string{}, true
 	for _, word := range words {

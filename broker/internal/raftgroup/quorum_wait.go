@@ -40,8 +40,8 @@ func (qs *quorumWaits) add(w quorumWait) {
 	*qs = append(*qs, quorumQueue{w.submission.Quorum, []quorumWait{w}})
 }
 
-// confirm completes the submissions whose quorum is reached. The function "confirmed" returns the
-// last index that satisfies a quorum. The cost is O(quorums in use + completed submissions).
+// confirm completes the submissions whose quorum is reached. The callback returns the last index
+// that satisfies a given quorum. The cost is O(quorums in use + completed submissions).
 func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 	for i := range qs {
 		q := &qs[i]

@@ -13,11 +13,11 @@ import (
 // CheckpointInfo is a checkpoint's metadata. It is zero if there is no checkpoint.
 type CheckpointInfo struct {
 	At      entry.Position
-	Members replicate.Members // empty in a checkpoint of an earlier version
+	Members replicate.Members // empty if an earlier release wrote the checkpoint
 }
 
-// Restore opens a group's newest checkpoint and decodes its state with the function "read". If there
-// is no checkpoint, it returns fresh().
+// Restore opens a group's newest checkpoint and decodes its state by calling read. If there is no
+// checkpoint, it returns fresh().
 func Restore[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error)) (T, CheckpointInfo, error) {
 	at, r, err := l.OpenCheckpoint(g)
 	if errors.Is(err, log.ErrNoCheckpoint) {

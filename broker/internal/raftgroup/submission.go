@@ -74,7 +74,7 @@ type Outcome struct {
 	Ops []queue.OpResult
 	// Topology replaces Ops for a submission to the topology group, and follows the same rules.
 	Topology []topology.OpResult
-	// Index is the entry that applied the submission; 0 if it was not applied.
+	// Index is the index of the entry that holds the submission, or 0 if it was not applied.
 	Index uint64
 }
 

@@ -53,7 +53,7 @@ type carrier struct {
 	arrived, expelled bool
 	stopped           time.Time // when the carrier began to stop
 
-	changed  chan struct{} // holds a token after a field of mu has changed
+	changed  chan struct{} // signals that a field of mu has changed
 	stopping chan struct{}
 	stopOnce sync.Once
 	ended    chan struct{}
@@ -163,8 +163,8 @@ func (c *carrier) depart(ctx context.Context) bool {
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
 	}
-	// Read the topology after the count. If the queue was relocated back by then, this broker knows it,
-	// because all brokers take part in a relocation.
+	// Read the topology after the call to Count. If the queue had been relocated back before that call,
+	// this broker's topology shows it, because all brokers take part in a relocation.
 	var now *topology.Queue
 	var level uint64
 	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })
@@ -218,7 +218,8 @@ func (c *carrier) attach(ctx context.Context) bool {
 	return false
 }
 
-// take returns the buffered deliveries. The result "idle" is true if no message is buffered or in flight.
+// take returns the buffered deliveries. It also reports whether the carrier is idle (no message is
+// buffered or in flight) and whether it has failed.
 func (c *carrier) take() (deliveries []queue.Delivery, idle, failed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

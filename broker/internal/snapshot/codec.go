@@ -96,8 +96,8 @@ func parseEnd(b []byte) (size uint64, sum uint32, err error) {
 	return size, binary.LittleEndian.Uint32(r.Rest()), nil
 }
 
-// parseAnswer decodes an answer: whether the checkpoint is needed, and up to which index
-// the mirror has the bodies.
+// parseAnswer decodes an answer: whether the mirror needs the checkpoint, and the index up to which
+// the mirror already has the message bodies.
 func parseAnswer(b []byte) (needed bool, commit uint64, err error) {
 	r := varint.NewReader(b)
 	needed, commit = r.Byte() != 0, r.Uvarint()

@@ -3,7 +3,7 @@
 //
 // A checkpoint holds a group's state: its members and, for each message, a reference to the log
 // entry with the body. A mirror therefore needs both the checkpoint and the earlier entries that it
-// refers to, which are called live entries. Package replicate (install.go) has raft's side.
+// refers to, which are called live entries. The raft part of a transfer is in replicate/install.go.
 //
 //	leader                                         mirror
 //	1  Transfers.Tick: raft says that a mirror
@@ -23,11 +23,11 @@
 // The log installs the checkpoint with one rename. If a transfer ends before that, even by a crash,
 // the mirror's group is unchanged, because nothing refers to the received entries yet.
 //
-// Three things limit how much a transfer slows down clients. Transfers have their own class of links
-// (backbone.Transfer). The mirror returns the link's flow-control credit only once the entries are
-// on its disk, so the leader sends no faster than that disk writes. And the leader's throttle ties
-// the transfer rate to the clients' commit rate. The same throttle limits a Feeder, which reads old
-// log entries for a mirror that is behind but needs no checkpoint.
+// Three things limit how much a transfer slows down clients. First, transfers have their own class
+// of links (backbone.Transfer). Second, the mirror returns the link's flow-control credit only once
+// the entries are on its disk, so the leader sends no faster than that disk writes. Third, the
+// leader's throttle ties the transfer rate to the clients' commit rate. The same throttle limits a
+// Feeder, which reads old log entries for a mirror that is behind but needs no checkpoint.
 //
 // Package cluster passes messages and link events to this package, and calls it at each tick of a
 // group's loop. This package calls the group's loop and its checkpointer (package raftgroup).

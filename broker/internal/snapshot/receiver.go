@@ -41,7 +41,7 @@ type receiver struct {
 	wake    chan struct{}
 	mu      struct {
 		sync.Mutex
-		inbox []message // its bytes are bounded by the link's window
+		inbox []message // the link's flow-control window limits its total size
 		ended bool
 	}
 
@@ -112,7 +112,7 @@ func (s *receiver) run(earlier *receiver) {
 		logger.Warn("receiving a checkpoint failed", "err", err)
 		result = append(result, err.Error()...)
 	} else if installed {
-		logger.Info("caught up to a checkpoint", "state", s.file.size, "took", time.Since(started).Round(time.Millisecond))
+		logger.Info("caught up to a checkpoint", "state_bytes", s.file.size, "took", time.Since(started).Round(time.Millisecond))
 	}
 	s.reply(kindResult, result)
 }
@@ -167,7 +167,7 @@ func (s *receiver) handle(m message) (over bool, err error) {
 		return !needed, err
 	case kindState:
 		if s.file == nil {
-			return false, fmt.Errorf("%w: state before the offer", errMalformed)
+			return false, fmt.Errorf("%w: the checkpoint's data arrived before the offer", errMalformed)
 		}
 		return false, s.file.write(m.rest)
 	case kindEnd:
@@ -226,14 +226,14 @@ func (s *receiver) writeEntries(m message) error {
 	return nil
 }
 
-// complete installs the checkpoint once all of it is here.
+// complete installs the checkpoint once all of it has arrived.
 func (s *receiver) complete(end []byte) error {
 	size, sum, err := parseEnd(end)
 	if err != nil {
 		return err
 	}
 	if s.file == nil {
-		return fmt.Errorf("%w: end before the offer", errMalformed)
+		return fmt.Errorf("%w: the end message arrived before the offer", errMalformed)
 	}
 	if size != s.file.size || sum != s.file.sum {
 		return fmt.Errorf("%w: the checkpoint has %d bytes, sum %x; received %d bytes, sum %x", errMalformed, size, sum, s.file.size, s.file.sum)
@@ -316,8 +316,8 @@ func (s *receiver) persist(written chan struct{}) error {
 	return err
 }
 
-// reply sends an answer to the leader. While the link is full, it retries for as long as the leader
-// waits. Any other failure breaks the link, which also ends the transfer at the leader.
+// reply sends an answer to the leader. While the link is full, reply retries for as long as the
+// leader waits. Any other failure breaks the link, and so also ends the transfer at the leader.
 func (s *receiver) reply(kind messageKind, payload []byte) {
 	head := appendHead(nil, kind, s.id, s.group)
 	waits, cancel := context.WithTimeout(s.transfers.Context, installTimeout)

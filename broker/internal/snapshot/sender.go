@@ -36,12 +36,12 @@ type sender struct {
 	mirror    uint64 // the mirror's raft id
 	name      string // the name of the mirror's broker
 	at        entry.Position
-	state     func(io.Writer) error // nil once it is sent
+	state     func(io.Writer) error // writes the checkpoint; nil once the checkpoint is sent
 
 	context  context.Context
 	cancel   context.CancelCauseFunc
 	answers  chan message
-	writable chan struct{} // has a token when the link may have room again
+	writable chan struct{} // signals that the link may have room again
 
 	started   time.Time
 	bodyBytes uint64 // body bytes sent so far
@@ -61,7 +61,7 @@ func newSender(u *Transfers, r *Replica, term, mirror uint64, name string) *send
 
 func (s *sender) run() {
 	logger := s.transfers.Logger.With("group", s.group, "to", s.name, "at", s.at.String())
-	logger.Info("a mirror gets a checkpoint")
+	logger.Info("sending a checkpoint to a mirror")
 	err := s.transfer()
 	s.transfers.removeSender(s)
 	s.cancel(nil)
@@ -76,7 +76,7 @@ func (s *sender) run() {
 		_ = s.post(kindAbort) // If the abort is lost, the mirror's wait for a message times out.
 		return
 	}
-	logger.Info("a mirror has its checkpoint", "bodies", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))
+	logger.Info("a mirror has its checkpoint", "body_bytes", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))
 }
 
 // transfer runs the leader's side of the protocol.
@@ -99,7 +99,7 @@ func (s *sender) transfer() error {
 	if err := state.flush(); err != nil {
 		return err
 	}
-	s.state = nil // The state machine can stop copying on write.
+	s.state = nil // Release the captured state, so that the state machine can stop its copy-on-write.
 	if err := s.sendEntries(commit); err != nil {
 		return err
 	}
@@ -114,9 +114,10 @@ func (s *sender) transfer() error {
 	return err
 }
 
-// sendEntries sends the live entries above the given index, up to the checkpoint. It may skip an
-// entry that is released meanwhile, because a later entry has removed its messages. That later entry
-// is committed and follows the checkpoint, so the mirror applies it before it could need the bodies.
+// sendEntries sends the live entries above the given index, up to the checkpoint. The log may
+// release an entry meanwhile, because a later entry has removed its messages. Skipping the released
+// entry is safe: the later entry is committed and follows the checkpoint, so the mirror applies it
+// before the mirror could need the bodies.
 func (s *sender) sendEntries(after uint64) (err error) {
 	entries := s.replica.checkpoints.Log()
 	var piece []byte

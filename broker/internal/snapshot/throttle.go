@@ -17,8 +17,8 @@ const (
 	minThrottleRate = 32 << 20
 	// rateWindow is the time over which the rate of commits is measured.
 	rateWindow = 100 * time.Millisecond
-	// maxBurst is how long unused tokens accumulate. It exceeds the tick interval, at which raft asks
-	// for tokens.
+	// maxBurst is how long unused tokens accumulate. It is longer than a tick, because raft asks for
+	// tokens at each tick.
 	maxBurst = 2 * raftgroup.TickInterval
 	// idleTime is how long after the last commit the throttle is lifted. By then either no client is
 	// active, or commits are waiting for the throttled mirror itself. Most disk stalls are shorter
@@ -33,11 +33,11 @@ type throttle struct {
 	mu  struct {
 		sync.Mutex
 		windowStart time.Time
-		windowBytes float64 // committed since windowStart
-		commitRate  float64 // bytes a second
+		windowBytes float64 // bytes committed since windowStart
+		commitRate  float64 // in bytes per second
 		lastCommit  time.Time
 		tokens      float64   // bytes that may be sent; negative after a large message
-		refilled    time.Time // when the field "tokens" was last updated
+		refilled    time.Time // when tokens were last added
 	}
 }
 

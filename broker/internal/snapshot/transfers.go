@@ -26,8 +26,8 @@ const (
 
 var (
 	errTransferLost    = errors.New("broker: messages of the transfer were lost, or the other broker is down")
-	errTransferAborted = errors.New("broker: the transfer was given up by the other broker")
-	errNotLeading      = errors.New("broker: the group is led elsewhere now")
+	errTransferAborted = errors.New("broker: the other broker aborted the transfer")
+	errNotLeading      = errors.New("broker: this broker no longer leads the group")
 	errSuperseded      = errors.New("broker: another transfer of the group has begun")
 )
 
@@ -64,10 +64,10 @@ type Peers interface {
 	SendTransfer(to string, pieces ...[]byte) error
 	// TransferConsumed gives credit for consumed bytes back to the link.
 	TransferConsumed(from string, bytes int)
-	// AcceptsRaft reports whether a broker's raft messages, and so its transfers, are
-	// accepted.
+	// AcceptsRaft reports whether this broker accepts raft messages from the named broker. Transfers
+	// follow the same rule.
 	AcceptsRaft(from string) bool
-	// BrokerOf returns the name of the broker with a raft id, or "".
+	// BrokerOf returns the name of the broker that has the given raft id, or "" if there is none.
 	BrokerOf(id uint64) string
 }
 
@@ -182,7 +182,7 @@ func (u *Transfers) removeSender(s *sender) {
 	delete(u.mu.senders, s.id)
 }
 
-// LinkBroken ends all transfers from and to a broker: messages may be lost.
+// LinkBroken ends all transfers from and to a broker, because their messages may have been lost.
 func (u *Transfers) LinkBroken(name string) {
 	u.cancelSenders(func(s *sender) bool { return s.name == name }, errTransferLost)
 	u.mu.Lock()

@@ -40,8 +40,8 @@ type Survivor struct {
 // Group describes the survivor's copy of a group.
 type Group struct {
 	ID uint32 `json:"id"`
-	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. The copy
-	// with the latest entry is the most complete.
+	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. Among
+	// the copies of several survivors, the one with the latest entry is the most complete.
 	Has   bool   `json:"has_copy"`
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
@@ -49,8 +49,8 @@ type Group struct {
 	Queues []string `json:"queues"`
 }
 
-// Open reads a stopped broker's data. The argument "name" may be empty if the data directory records
-// the broker's name. The directory stays locked until Close.
+// Open reads a stopped broker's data. The broker's name may be empty if it is stored in the data
+// directory. The directory stays locked until Close.
 func Open(data, name string) (*Survivor, error) {
 	found, err := log.Describe(filepath.Join(data, "log"))
 	if err != nil {
@@ -138,7 +138,8 @@ func (s *Survivor) Begin(backbone string) error {
 	if err != nil {
 		return err
 	}
-	// Do this first, so that the old brokers can't reach this one even if a later step fails.
+	// Save the new members first, so that the old brokers can't reach this broker even if a later step
+	// fails.
 	if err := cluster.KeepSurvivor(s.data, members); err != nil {
 		return err
 	}

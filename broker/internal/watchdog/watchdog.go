@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// logTimeout is how long the log may take for a batch before it counts as stuck.
+	// logTimeout is how long the log may take to write a batch before the log counts as stuck.
 	logTimeout = 10 * time.Second
 	// diskTimeout is the longest that a healthy disk takes for a small write.
 	diskTimeout = time.Second
@@ -82,7 +82,7 @@ func (w *Watchdog) diskAnswers() bool {
 	}
 }
 
-// touch sets a directory's time and syncs it. It needs no disk space.
+// touch sets a directory's timestamps and syncs the directory. This needs no disk space.
 func touch(dir string) error {
 	now := time.Now()
 	if err := os.Chtimes(dir, now, now); err != nil {

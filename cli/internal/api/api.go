@@ -40,7 +40,7 @@ func Flags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
 			Name: "api", EnvVars: []string{"MIRRORMQ_API"}, Value: DefaultURL, DefaultText: DefaultURL,
-			Usage: "the broker's HTTP `URL`, or a comma-separated list to try in order; https://HOST:PORT?cacertfile=PATH names the CA, if the system doesn't know it",
+			Usage: "the broker's HTTP `URL`, or a comma-separated list to try in order; https://HOST:PORT?cacertfile=PATH names a CA that the system doesn't know",
 		},
 		&cli.DurationFlag{Name: "timeout", Value: DefaultTimeout, Usage: "give up after `TIME`"},
 		&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"},
@@ -86,7 +86,8 @@ var ErrCutOff = errors.New("it can't reach a majority of the brokers")
 
 // TryEach calls fn for each broker in the --api list in turn, until a broker is reached. A broker
 // that doesn't answer a health probe is moved to the end of the list before fn sends it anything.
-// Otherwise that broker would use up the timeout, and might execute the request later.
+// If fn tried that broker first, the broker would use up the timeout, and might execute the request
+// later.
 func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
 	var errs []error
 	code, hint := exit.Connect, ""

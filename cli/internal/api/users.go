@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// UseAccess logs in with a data directory's token. Requests then go only to the broker that wrote
-// the token.
+// UseAccess makes the client log in with the token that a broker wrote to its data directory.
+// Requests then go only to that broker.
 func (a *Client) UseAccess(access *localaccess.Access) {
 	a.token = access.Token
 	a.client.Transport = &http.Transport{DialContext: access.Dial}

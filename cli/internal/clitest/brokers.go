@@ -85,7 +85,7 @@ type Served struct {
 // AddressField matches a listener's address in a broker's log.
 var AddressField = regexp.MustCompile(`\b(amqp|http)=(\S+)`)
 
-// ServeAt runs serve on free ports.
+// ServeAt runs "mirrormq serve" on free ports, with the given data directory.
 func ServeAt(t *testing.T, data string, more ...string) *Served {
 	t.Helper()
 	args := append([]string{"serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0"}, more...)
@@ -108,6 +108,6 @@ func ServeAt(t *testing.T, data string, more ...string) *Served {
 func (s *Served) End(t *testing.T) {
 	t.Helper()
 	if code := s.Signal(t, syscall.SIGTERM); code != exit.OK {
-		t.Fatalf("serve ended with %d, want 0: %s", code, s.Stderr.WaitFor(t, ""))
+		t.Fatalf("mirrormq serve exited with code %d, want 0: %s", code, s.Stderr.WaitFor(t, ""))
 	}
 }

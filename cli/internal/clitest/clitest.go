@@ -91,13 +91,13 @@ func (w *Watched) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// WaitFor waits until the output contains the string "part", and returns all output.
+// WaitFor waits until the output contains the given text, and returns all output.
 func (w *Watched) WaitFor(t *testing.T, part string) string {
 	t.Helper()
 	return w.WaitForCount(t, part, min(len(part), 1))
 }
 
-// WaitForCount waits until the string "part" occurs count times in the output. It returns all output.
+// WaitForCount waits until the given text occurs count times in the output. It returns all output.
 func (w *Watched) WaitForCount(t *testing.T, part string, count int) string {
 	t.Helper()
 	text := w.Await(part, count)
@@ -119,7 +119,7 @@ func (w *Watched) Await(part string, count int) string {
 	return w.text.String()
 }
 
-// AsCommand is the variable that makes the test binary run as mirrormq.
+// AsCommand is the environment variable that makes the test binary run as mirrormq.
 const AsCommand = "MIRRORMQ_TEST_AS_COMMAND"
 
 // Process is mirrormq running as a child process, for tests of long-running commands and signals.

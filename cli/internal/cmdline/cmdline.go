@@ -128,8 +128,8 @@ func oneForm(command *cli.Command, arg string) string {
 	return "--" + repeated.Name
 }
 
-// findCommand returns the innermost command that args name, and the index of its first argument. It
-// returns nil if there is no such command, or if the command only has subcommands.
+// findCommand returns the innermost command that appears in args, and the index of its first
+// argument. It returns nil if there is no such command, or if the command only has subcommands.
 func findCommand(app *cli.App, args []string) (*cli.Command, int) {
 	list := app.Commands
 	for i := 1; i < len(args); i++ {

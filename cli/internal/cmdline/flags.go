@@ -49,7 +49,7 @@ func spacedBool(app *cli.App, args []string) string {
 	return ""
 }
 
-// FlagOf returns the command's flag that arg names, or nil.
+// FlagOf returns the command's flag that matches arg, or nil.
 func FlagOf(command *cli.Command, arg string) cli.Flag {
 	name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
 	if at := slices.IndexFunc(command.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }); at >= 0 {

@@ -18,8 +18,8 @@ var otherVerbs = map[string][]string{
 }
 
 // meant guesses the intended command line when the user has swapped words, or has used a plural or
-// another program's verb. It returns "" if it has no guess. The slice "words" holds the arguments
-// before the first flag.
+// another program's verb. It takes the arguments before the first flag, and returns "" if it has no
+// guess.
 func meant(app *cli.App, words []string) string {
 	for i, word := range words[:min(len(words), 3)] {
 		noun := app.Command(strings.TrimSuffix(word, "s"))
@@ -82,10 +82,10 @@ func noCommand(c *cli.Context, given string) error {
 // exit.NotFound.
 const notFoundHint = "hint if not found"
 
-// checkNamedArguments detects rabbitmqadmin's name=x syntax. "takes" is the number of arguments that
-// the command expects. But "name=x" is also a valid object name. So only commands that would create
-// the object reject such an argument, and even they accept it after "--". Other commands add a hint
-// if the object is not found.
+// checkNamedArguments detects rabbitmqadmin's name=x syntax. The second parameter is the number of
+// arguments that the command expects. Because "name=x" is also a valid object name, only commands
+// that would create the object reject such an argument, and even they accept it after "--". Other
+// commands add a hint if the object is not found.
 func checkNamedArguments(c *cli.Context, takes int) error {
 	args := c.Args().Slice()
 	var named, values []string

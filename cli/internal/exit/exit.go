@@ -31,7 +31,7 @@ const (
 	Empty       = 7   // get: the queue holds no message
 	Refused     = 8   // the broker refused: login, permission, lock, conflicting properties
 	Damaged     = 9   // a log (serve, log verify) or a backup (restore) is damaged
-	Interrupted = 130 // ended by a signal before it was done
+	Interrupted = 130 // a signal ended the command before it was done
 )
 
 // Help lists the exit codes for --help.

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// UntilSignal returns a context that SIGINT or SIGTERM cancels. The context's cause then has the type
-// "signalled". The first signal restores the default handling, so a second one ends the process at once.
+// UntilSignal returns a context that is cancelled by SIGINT or SIGTERM, with the signal as its cause.
+// The first signal restores the default handling, so a second one ends the process at once.
 func UntilSignal() context.Context {
 	ctx, end := context.WithCancelCause(context.Background())
 	received := make(chan os.Signal, 1)

@@ -15,9 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// WriteAtomically calls the function "write" to fill a temporary file, and then renames the file to
-// path. Only the file's owner may read it. If path is a pipe or a device, WriteAtomically writes to
-// it directly.
+// WriteAtomically lets the callback fill a temporary file, and then renames the file to path. Only
+// the file's owner may read it. If path is a pipe or a device, WriteAtomically writes to it directly.
 func WriteAtomically(path string, write func(io.Writer) error) error {
 	if IsDirectory(path) {
 		return exit.Usagef("%s is a directory: name a file", path)
@@ -84,8 +83,9 @@ func IsDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// Await returns the result of the function "do", or the cause of ctx if ctx ends first. A read from
-// a terminal or a pipe can't be cancelled, so in that case "do" keeps running until the process exits.
+// Await returns the result of the given function, or the cause of ctx if ctx ends first. In the
+// second case the function may keep running until the process exits, because a read from a terminal
+// or a pipe can't be cancelled.
 func Await[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T

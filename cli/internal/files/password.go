@@ -17,7 +17,7 @@ import (
 const maxPassword = 32 << 10
 
 // ReadPassword reads a password that is one line of text, ignoring blank lines around it. Its error
-// messages begin with the argument "flag".
+// messages begin with the name of the flag that supplied the password.
 func ReadPassword(flag string, r io.Reader) (string, error) {
 	text, err := savedtext.Read(r, maxPassword)
 	if errors.Is(err, savedtext.ErrTooLarge) {

@@ -40,10 +40,10 @@ type clusterChange struct {
 	body any
 	what string // describes the change, such as "b3 is being drained"
 	undo string // the command that reverts the change, if any
-	// The function "left" describes the remaining work, or returns "" when the change is done. It
-	// returns an error if the change can't finish.
+	// This function describes the remaining work, or returns "" when the change is done. It returns
+	// an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
-	// "leaves" is the name of the broker that the change shuts down, if any. That broker can't report
+	// If the change shuts down a broker, this field holds the broker's name. That broker can't report
 	// the progress.
 	leaves string
 }

@@ -37,7 +37,7 @@ use mirrormq backup for those. They do contain password hashes, so keep them saf
 Examples:
    mirrormq definitions export cluster.json
    mirrormq definitions export --vhost shop | jq .queues`,
-			Flags:  api.Flags(vhost("export only `VHOST`, without its name and without users")),
+			Flags:  api.Flags(vhost("export only `VHOST`; the output has neither the vhost's name nor users")),
 			Action: exportDefinitions,
 		}, {
 			Name: "import", Usage: "create the definitions in a file from MirrorMQ or RabbitMQ", ArgsUsage: "FILE",

@@ -86,7 +86,7 @@ func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 	if other := drainedToo(v, b); other != "" {
 		return name + " can't be stopped while " + other + " is drained", nil
 	}
-	return "without " + name + " too few of the other brokers would be up to date", nil
+	return "without " + name + ", too few of the other brokers would be up to date", nil
 }
 
 func undrain(c *cli.Context, name string) error {

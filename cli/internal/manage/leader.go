@@ -32,7 +32,7 @@ Examples:
    kill -9 $(mirrormq leader orders --pid)     (to see another one take over)`,
 		Flags: api.Flags(
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
-			&cli.BoolFlag{Name: "pid", Usage: "print its process id instead; --api must list all brokers"},
+			&cli.BoolFlag{Name: "pid", Usage: "print the leader's process id instead of its name; --api must list all brokers"},
 		),
 		Action: nameAction("a queue", leader),
 	}

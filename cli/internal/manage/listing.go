@@ -17,9 +17,9 @@ type listing[T any] struct {
 	perVhost bool   // --vhost narrows the list down
 	columns  []string
 	row      func(*T) []string
-	// The function "key" identifies an object that belongs to a client, such as a connection. A broker
-	// that is cut off from the others knows only its own clients, so the command asks all brokers in
-	// --api and merges the results by key. The function is nil for cluster-wide objects.
+	// This function returns the key of an object that belongs to a client, such as a connection. A
+	// broker that is cut off from the others knows only its own clients, so the command asks all
+	// brokers in --api and merges the results by key. The function is nil for cluster-wide objects.
 	key func(*T) string
 }
 
@@ -64,7 +64,7 @@ func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api.Client) er
 	return ui.Table(c.App.Writer, l.columns, rows)
 }
 
-// addOthers appends the objects of the other brokers in --api to the list "all", without duplicates.
+// addOthers appends the objects of the other brokers in --api to the given list, without duplicates.
 func (l *listing[T]) addOthers(ctx context.Context, c *cli.Context, all []json.RawMessage, path string) []json.RawMessage {
 	known := map[string]bool{}
 	isNew := func(raw json.RawMessage) bool {

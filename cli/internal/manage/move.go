@@ -107,7 +107,7 @@ func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) (string, error) 
 	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Rebalance != nil && slices.Contains(g.Rebalance.From, name) })
 	switch {
 	case !slices.Equal(destination, wanted.Brokers):
-		return "", exit.Errorf(exit.Refused, "another command has moved it elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
+		return "", exit.Errorf(exit.Refused, "another command has moved the group elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
 			"group %d goes to %s: %w", g.ID, strings.Join(destination, ", "), errOvertaken)
 	case g.Rebalance != nil:
 		return rebalancingLeft(v), nil

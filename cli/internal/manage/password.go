@@ -73,8 +73,8 @@ func asker(c *cli.Context) (func(prompt string) (string, error), error) {
 	}, nil
 }
 
-// The function "typed" reads a line from a terminal without echo. If ctx ends first, it restores
-// the terminal and abandons the read, since the process is exiting.
+// typed reads a line from a terminal without echo. If ctx ends first, it restores the terminal and
+// abandons the read, since the process is exiting.
 func typed(ctx context.Context, terminal int) (string, error) {
 	before, err := term.GetState(terminal)
 	if err != nil {

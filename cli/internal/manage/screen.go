@@ -34,7 +34,7 @@ type block struct {
 	rows   [][]string
 	spare  int    // number of trailing columns that may be dropped on a narrow terminal
 	things string // the noun for one row
-	total  int    // number of all rows, including rows that were not fetched
+	total  int    // total number of rows, including rows that were not fetched
 	least  int    // minimum number of rows; see the function fit
 }
 
@@ -217,8 +217,8 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 	return b.String()
 }
 
-// troubleFirst returns a copy of list in which the items with the highest "trouble" score come
-// first. The sort is stable.
+// troubleFirst returns a copy of list, sorted by the given score from highest to lowest. The sort is
+// stable.
 func troubleFirst[T any](list []T, trouble func(*T) int) []T {
 	sorted := slices.Clone(list)
 	slices.SortStableFunc(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })

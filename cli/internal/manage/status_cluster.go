@@ -15,7 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// printCluster prints the state of a cluster. It lists at most "promotions" changes of leader.
+// printCluster prints the state of a cluster. It lists at most the given number of promotions
+// (changes of leader).
 func printCluster(w io.Writer, v *httpapi.Cluster, nodes []httpapi.Node, now time.Time, promotions int) error {
 	s := ui.StyleOf(w)
 	p := &ui.Lines{W: w}
@@ -223,7 +224,7 @@ func quorumWords(quorum string) string {
 
 func orDash(text string) string { return cmp.Or(text, "-") }
 
-// ago formats the duration from "then" to "now", using at most two units.
+// ago formats the duration between two times, using at most two units.
 func ago(now, then time.Time) string {
 	d := max(now.Sub(then), 0)
 	switch {
