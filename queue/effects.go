@@ -21,20 +21,20 @@ type Effects struct {
 	Released []uint64
 	// Settled and Requeued hold the ops' ranges unfiltered, including ids that were already gone.
 	Settled, Requeued []Change
-	// Purged has the purges.
+	// Purged lists the purges that the entry applied.
 	Purged []Purged
-	// Duplicates counts the publishes that were skipped because their producer's sequence was already
-	// enqueued. TooOld lists the publishes whose sequence is too old to check.
+	// Duplicates counts the publishes that were skipped because their producer had already enqueued
+	// that sequence number. TooOld lists the publishes whose sequence number is too old to check.
 	Duplicates int
 	TooOld     []SequencedPublish
 
-	// Overflowed has the messages that full queues with RejectPublishDLX refused.
+	// Overflowed lists the messages that were refused by full queues with RejectPublishDLX.
 	Overflowed []OverflowedMessage
 	// Relocated lists the messages that arrived from a queue's former group. Arrived lists the queues
 	// that now have all such messages.
 	Relocated []RelocatedMessage
 	Arrived   []entry.QueueID
-	// Unacked has the changes of unacked counts that leaders reported.
+	// Unacked lists the changes in unacked counts, as reported by leaders.
 	Unacked []UnackedChange
 
 	ops    []OpResult

@@ -14,10 +14,10 @@ const maxTTLMillis = 1 << 43
 const maxTTL = maxTTLMillis * time.Millisecond
 
 const (
-	// The constant "never" is the expiry time of messages that don't expire.
+	// never is the expiry time of messages that don't expire.
 	never = math.MaxInt64
-	// The constant "immediately" is the expiry time of messages with a TTL of 0. They are delivered
-	// only if a consumer can receive them on arrival.
+	// immediately is the expiry time of messages with a TTL of 0. Such messages are delivered only if
+	// a consumer can receive them on arrival.
 	immediately = 1
 )
 
@@ -26,7 +26,7 @@ func milliseconds(d time.Duration) uint64 {
 	return uint64(min(max(d.Milliseconds(), 0), maxTTLMillis))
 }
 
-// deadline returns the expiry time of a message that is enqueued at the time "now".
+// deadline returns the expiry time of a message that is enqueued at the given time.
 func deadline(now int64, lifetime time.Duration) int64 {
 	switch {
 	case lifetime == 0:
@@ -44,8 +44,9 @@ func (q *queueState) expires() bool {
 
 // setExpiry records the expiry time of a newly enqueued message.
 //
-// If the queue's TTL applies, nothing is stored per message. Instead the batch time is stored per
-// entry, as long as the entry has messages. So an old message keeps only one timestamp in memory.
+// If the queue's TTL applies, nothing is stored per message. Instead, the time of the batch is stored
+// once per entry, for as long as the entry has messages. So an old message keeps only one timestamp
+// in memory.
 func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {

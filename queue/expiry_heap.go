@@ -6,8 +6,8 @@ import "container/heap"
 // large backlog that expires at once doesn't hold up the group.
 const maxRemovals = 1 << 16
 
-// expiryHeap orders the queues with expiring messages by when Removable must next check them. The
-// time may be too early if the message that set it is gone.
+// expiryHeap orders the queues with expiring messages by the time at which Removable must next check
+// them. A queue's time may be too early, if it came from a message that is now gone.
 type expiryHeap []*dispatchQueue
 
 func (a expiryHeap) Len() int           { return len(a) }
@@ -74,7 +74,7 @@ func (d *Dispatcher) removeExpired() {
 	d.newExpiring = waiting
 	for left := maxRemovals; left > 0 && len(d.expiries) > 0 && d.expiries[0].expiry <= d.now; {
 		dq := heap.Pop(&d.expiries).(*dispatchQueue)
-		if dq.awaitsReserve { // Applied schedules the queue again once the high-water mark is raised.
+		if dq.awaitsReserve { // The method Applied schedules the queue again once the high-water mark is raised.
 			continue
 		}
 		left -= d.expireHeads(dq, left)
@@ -112,7 +112,8 @@ func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	return n
 }
 
-// remove marks a message from peek or firstReady as settling. The next Removable reports it.
+// remove marks a message that peek or firstReady returned as settling. The next call of Removable
+// reports the message.
 func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
 	d.assign(dq, dq.levelOf(id), id, settling)
 	d.noteRemovable(dq, id, why)

@@ -32,7 +32,7 @@ func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 	return dst
 }
 
-// NeedsReserve reports whether ready messages wait for the ops of AppendReserves.
+// NeedsReserve reports whether ready messages are waiting for the ops that AppendReserves appends.
 func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 
 // mayDeliver reports whether a message is at or below the high-water mark and not withheld. If the
@@ -40,7 +40,7 @@ func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 // to arrive from the queue's former group.
 func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
-		return false // The message is withheld until Arrived is applied.
+		return false // The message is withheld until the op Arrived is applied.
 	}
 	if id <= uint64(l.ids.HighWater) {
 		return true
@@ -69,8 +69,8 @@ func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
 	}
 }
 
-// checkReserve lists a priority level for AppendReserves once id is within half a margin of the
-// level's mark.
+// checkReserve adds a priority level to the list for AppendReserves, once id is within half a margin
+// of the level's mark.
 func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true

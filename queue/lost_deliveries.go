@@ -2,13 +2,13 @@ package queue
 
 // Recovered ends a new leader's recovery. The leader calls it once, in one of two cases:
 //   - All recipients (gateways that may hold deliveries) have reported their unacked messages, and
-//     their Settles are applied or were passed to Resubmitted.
-//   - Some recipient has not reported, and a MarkRedelivered is proposed.
+//     their Settle ops are applied or were passed to Resubmitted.
+//   - Some recipient has not reported, and the leader has proposed a MarkRedelivered op.
 //
-// A ready message may then have a lower id than a delivered message. An example with two consumers,
-// A and B:
+// After recovery, a ready message may have a lower id than a delivered message. Here is an example
+// with two consumers, A and B:
 //
-//  1. The old leader sends message 1 to A and message 2 to B, and is lost.
+//  1. The old leader sends message 1 to A and message 2 to B. Then that leader fails.
 //  2. Message 1 never arrives. B has message 2.
 //  3. The new leader has message 1 ready, and may give it to B, after message 2.
 //
@@ -18,8 +18,8 @@ package queue
 // Requeued messages count as delivered. Each priority is checked separately, since a message of a
 // higher priority may simply have been published later.
 //
-// O(queues + unacked messages + messages below the high-water marks / 256), plus O(1) for each
-// message between the highest settled or unacked id and the mark.
+// The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
+// for each message between the highest settled or unacked id and the mark.
 func (d *Dispatcher) Recovered() {
 	d.recovered = true
 	d.confirmActive()

@@ -8,13 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Machine is the replicated state of a queue group: its queues, their messages and where the
-// bodies lie, and which submissions were applied. Equal entries give equal states on every
-// broker.
+// Machine is the replicated state of a queue group: its queues, their messages, the log positions of
+// the bodies, and a record of the applied submissions. Applying the same entries gives the same state
+// on every broker.
 //
-// A message costs 20 bytes. Its entry costs 8 more, shared by all messages of the entry. The chunks
-// that store them add less than a byte. A message with its own expiration costs 12 more bytes. An
-// entry that has messages for a queue with a TTL also costs 12 more bytes.
+// A message costs 20 bytes of memory. Each entry costs 8 bytes, shared by all of its messages. The
+// chunks that store these values add less than a byte. A message with its own expiration costs 12
+// more bytes. An entry that has messages for a queue with a TTL also costs 12 more bytes.
 //
 // A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
@@ -26,7 +26,7 @@ type Machine struct {
 	recipients map[entry.SessionID]struct{}
 	entries    table[uint32] // number of references to each entry's messages; key: the entry's index
 	current    uint32        // references to the entry that is being applied
-	entryTimes table[int64]  // times of some entries, by their indexes: see noteTime
+	entryTimes table[int64]  // batch times, by entry index; noteTime selects the entries that get one
 	needsTime  bool          // the entry being applied has messages that expire by a queue's TTL
 	producers  producers
 	streamRuns int // number of dead-letter runs in all queues: see maxStreamRuns
@@ -55,14 +55,14 @@ type queueState struct {
 	// bodyBytes is the sum of the body sizes.
 	bodySizes *table[uint32]
 	bodyBytes uint64
-	// For a queue that refuses publishes, as last reported by the leader: the unacked messages, and
-	// how many more messages the consumers could receive.
+	// For a queue that refuses publishes when full, these fields hold the leader's last report: the
+	// unacked messages, and how many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // the queue may hold dropped messages, even if its settings have changed since they were dropped
 	departed bool     // see AppendDepart
-	// deaths maps the ids of dead messages to their deaths. It is nil while there are none.
+	// deaths records why each dead message died, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received receivedLetters
 }
@@ -85,8 +85,8 @@ type record struct {
 // second it is reached in 89 years.
 const maxIndex = 1<<48 - 1
 
-// maxMessage is the highest message id that a checkpoint may have. No queue
-// comes near it.
+// maxMessage is the highest message id that a checkpoint may contain. No real queue comes near
+// this id.
 const maxMessage = 1 << 62
 
 // maxDeliveries is the highest delivery count that a record has room for. Real counts are at most
@@ -110,7 +110,7 @@ type Info struct {
 	Settings Settings
 	Messages uint64  // includes unacked messages
 	Bytes    uint64  // total size of the messages' contents
-	Number   uint64  // identifies the relocation that brought the queue here: see AppendAbandon
+	Number   uint64  // identifies the relocation that brought the queue to this group: see AppendAbandon
 	Arriving bool    // more messages will arrive from its former group
 	Level            // the highest priority
 	Lower    []Level // the other priorities, highest first
@@ -155,8 +155,8 @@ func (m *Machine) find(id entry.QueueID) *queueState {
 // Applied returns the index of the last entry applied.
 func (m *Machine) Applied() uint64 { return m.applied }
 
-// Now returns the leader's time of the last batch, in nanoseconds of the Unix
-// epoch. It never goes back.
+// Now returns the time that the leader put in the last batch, in Unix nanoseconds. This time never
+// goes back.
 func (m *Machine) Now() int64 { return m.now }
 
 // Queue describes a queue. It returns false if the queue does not exist.

@@ -10,7 +10,7 @@ import (
 // It also reports unacked counts, because the state machine needs them when it decides whether to
 // refuse a publish.
 
-// openLimited is like the method "open", but returns nil unless the queue has a length limit. Such a
+// openLimited is like Dispatcher.open, but returns nil unless the queue has a length limit. Such a
 // queue needs its dispatcher state early, because it can be too long before it ever has a consumer.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	if s := d.machine.find(q); s != nil && s.settings.limited() {
@@ -52,7 +52,7 @@ func (dq *dispatchQueue) tooLong() bool {
 	return dq.state.settings.exceededBy(dq.ready(), dq.state.bodyBytes-dq.unackedBytes)
 }
 
-// checkLength lists a drop-head queue for dropHeads if the queue is too long.
+// checkLength adds a drop-head queue to the list for dropHeads, if the queue is too long.
 func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 	if dq.state.settings.dropsHead() && !dq.overLength && dq.tooLong() {
 		dq.overLength = true
@@ -100,7 +100,7 @@ func (d *Dispatcher) removeOverflowed(fx *Effects) {
 	}
 }
 
-// noteUnackedChange lists a queue for AppendUnackedReports.
+// noteUnackedChange adds a queue to the list for AppendUnackedReports.
 func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 	if !dq.unackedChanged && dq.state.settings.Refuses() {
 		dq.unackedChanged = true
@@ -110,8 +110,8 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 
 // AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
 // unacked count or capacity differs from the value in the log. A report is not worth an entry of its
-// own, so the caller adds the reports to a batch, ahead of the publishes. The caller must propose them
-// unless this broker stops leading. The cost is O(consumers) per such queue.
+// own, so the caller adds the reports to a batch, ahead of the publishes. The caller must propose the
+// reports unless this broker stops leading. The cost is O(consumers) per such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {
 		dq.unackedChanged = false

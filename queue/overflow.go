@@ -96,9 +96,9 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 // full reports whether the queue refuses a message with a body of that size. The rule is the same
 // as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
-// Consumers may have had spare capacity when the leader built the batch. As many ready messages as
-// fit into that capacity are about to be delivered, so they don't count. They are assumed to be of
-// average size.
+// Consumers may have had spare capacity when the leader built the batch. The ready messages that fit
+// into that capacity are about to be delivered, so they don't count towards the limit. They are
+// assumed to be of average size.
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	if q.capacity > 0 && ready.messages < q.capacity {
@@ -130,11 +130,11 @@ func (m *Machine) requeue(q *queueState, r entry.Range) {
 }
 
 // AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
-// queue until their Settle. Ids that are gone are ignored.
+// queue until a Settle op removes them. Ids that are gone are ignored.
 //
 // The op is used for messages that DropHead removes and that will be dead-lettered. Without the op,
-// only the current leader would know that they were removed. A later leader might have room for them,
-// and deliver them after their dead letters were published.
+// only the current leader would know that they were removed. Under a later leader the queue might have
+// room for them, and that leader would deliver them although their dead letters were published.
 func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Drop, q), ranges)
 }
@@ -172,12 +172,12 @@ func (m *Machine) enqueuedBodySize(op *Op) uint32 {
 }
 
 // AppendReportUnacked appends the change in a queue's unacked messages and body bytes since the
-// leader's last report. The argument "capacity" is how many more messages the consumers could receive.
-// Queues that refuse publishes need these numbers to count their ready messages.
+// leader's last report. It also appends the capacity: how many more messages the consumers could
+// receive. Queues that refuse publishes need these numbers to count their ready messages.
 func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)
 }
 
-// decodeZigzag decodes the signed number in the varint that binary.AppendVarint appends.
+// decodeZigzag decodes a signed number from the zigzag encoding that binary.AppendVarint uses.
 func decodeZigzag(n uint64) int64 { return int64(n>>1) ^ -int64(n&1) }

@@ -7,9 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// This file applies a policy to a queue; internal/topology/policy.go lists the earlier steps. The
-// group's leader (package queuegroup) proposes the new settings as a Configure. Machine.configure
-// applies that op on every copy. Then Dispatcher.configured updates the leader's dispatcher.
+// This file has the last steps of applying a policy to a queue; internal/topology/policy.go lists the
+// earlier steps. The group's leader (package queuegroup) proposes the new settings as a Configure op.
+// Machine.configure applies that op on every copy. Then Dispatcher.configured updates the leader's
+// dispatcher.
 
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
 // and SingleActive keep their original values. Brokers read the op from format level 1 on.
@@ -21,7 +22,7 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
-// Configured returns the settings that result when a Configure with the settings "next" is applied to s.
+// Configured returns the result of applying a Configure op with the given settings to s.
 func (s Settings) Configured(next Settings) Settings {
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	return next
@@ -73,7 +74,7 @@ func (m *Machine) keepExpiries(q *queueState) {
 	})
 }
 
-// The method "configured" updates the dispatcher after a queue's settings have changed.
+// configured updates the dispatcher after a queue's settings have changed.
 func (d *Dispatcher) configured(q entry.QueueID) {
 	dq := d.open(q)
 	if dq == nil {

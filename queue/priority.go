@@ -2,8 +2,8 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// rankShift is the bit position of the rank in a message id. Rank 0 is the highest priority. So ids
-// ascend in delivery order, and code that iterates by id respects priorities.
+// rankShift is the bit position of the rank in a message id. Ranks number the priorities, and rank 0
+// is the highest. So ids ascend in delivery order, and code that iterates by id respects priorities.
 const rankShift = 54
 
 // HighestPriority is the highest priority that a queue can have.
@@ -11,9 +11,9 @@ const HighestPriority = 255
 
 // Level holds the ids of one priority of a queue. A queue without priorities has one level.
 type Level struct {
-	Last        entry.MessageID // the newest message's id, or the level's base if it never had a message
-	HighWater   entry.MessageID // the delivery high-water mark: only ids up to it may be delivered
-	RedeliverTo entry.MessageID // ids up to it are redelivered, whatever their delivery counts say
+	Last        entry.MessageID // the newest message's id, or the id from baseOf if the level never had a message
+	HighWater   entry.MessageID // the delivery high-water mark: the highest id that may be delivered
+	RedeliverTo entry.MessageID // messages up to this id are marked as redelivered, whatever their delivery counts
 }
 
 // addLowerLevels creates a level for each priority below the highest.
@@ -72,8 +72,8 @@ func (q *queueState) assigned(id uint64) bool {
 // inLogOrder reports whether id order is guaranteed to match log order.
 func (q *queueState) inLogOrder() bool { return q.lower == nil && q.arrival == nil }
 
-// indexDelta encodes a message's entry index relative to the previous message's, for a
-// checkpoint. With priorities the later message may lie in an earlier entry.
+// indexDelta encodes a message's entry index for a checkpoint, relative to the index of the previous
+// message. With priorities the difference may be negative, because id order is not log order.
 func (q *queueState) indexDelta(index, previous uint64) uint64 {
 	d := index - previous
 	if q.inLogOrder() {
@@ -122,16 +122,16 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 type dispatchLevel struct {
 	ids           *Level
 	base          uint64 // the id just before the level's first id
-	cursor        uint64 // ids at or above it were never assigned
+	cursor        uint64 // messages from this id on were never assigned
 	delivered     uint64 // the highest id that was delivered
-	redeliverUpTo uint64 // ids up to it are redelivered: see Dispatcher.Recovered
+	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
 
 	reserved uint64 // the high-water mark, including proposed Reserves
 	margin   uint64 // how far the mark should run ahead of deliveries
-	grownAt  uint64 // the value of the field "reserved" when the margin last grew
-	low      bool   // in Dispatcher.lowLevels
+	grownAt  uint64 // the value of dispatchLevel.reserved when the margin last grew
+	low      bool   // the level is listed in Dispatcher.lowLevels
 
-	checked uint64 // for expiry: ids up to it existed at the last Removable
+	checked uint64 // for expiry: messages up to this id existed at the last call of Removable
 }
 
 func newDispatchLevel(level *Level, base uint64) dispatchLevel {

@@ -25,9 +25,9 @@ const (
 type producers struct {
 	byKey              map[string]*producer
 	withoutUser        int       // how many producers in byKey have no user
-	oldest, newest     *producer // a list in the order of their last publishes
+	oldest, newest     *producer // the ends of a list of producers, ordered by their last publish
 	bytes              int
-	maxCount, maxBytes int       // the bounds
+	maxCount, maxBytes int       // limits on the number of producers and on their memory
 	last               *producer // the producer that was looked up last
 	epoch              uint64    // raised by each snapshot: see producer.epoch
 }
@@ -38,7 +38,7 @@ type producer struct {
 	hasUser     bool
 	seen        int64 // batch time of its last publish
 	window      dedupWindow
-	epoch       uint64 // if below producers.epoch, a snapshot shares the window's words
+	epoch       uint64 // if this is below producers.epoch, window.words is shared with a snapshot
 	prev, next  *producer
 	countedSize int // its share of producers.bytes
 }
@@ -72,7 +72,7 @@ func (ps *producers) find(key []byte) *producer {
 }
 
 // remember records that a publish was enqueued. REQUIRES: the publish's sequence is new and not below
-// the window.
+// the producer's deduplication window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	if p == nil {
@@ -176,7 +176,7 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 
 // findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already
 // enqueued the sequence, or whose window has moved past the sequence. It first checks the publish's own
-// producer. Then it checks the producer of the same name that release 0.1.0 recorded without a user.
+// producer. Then it checks the producer with the same name but no user, as recorded by version 0.1.0.
 // That producer gets no new sequences, so it is forgotten a day after the upgrade.
 func (ps *producers) findEnqueued(op *Op) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence) {
@@ -199,8 +199,8 @@ func (p *producer) wasEnqueued(sequence uint64) bool {
 // that the message is in no queue. So in two cases a publish may now be refused although it was
 // accepted the first time:
 //
-//   - A publish whose sequence is too low by now is TooOld.
-//   - A publish that may have hit a full queue is Full if its result has been forgotten.
+//   - A publish gets the code TooOld if its sequence has fallen below the producer's window.
+//   - A publish gets the code Full if it may have hit a full queue and its result has been forgotten.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
 	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {

@@ -22,7 +22,7 @@ func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
 }
 
 // EachPublish calls fn for each op. All ops must be enqueues. The PublishOp shares memory with the
-// argument "ops".
+// given slice.
 func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	var op Op
 	b := batchOfOps(ops)

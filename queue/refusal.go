@@ -8,9 +8,9 @@ import (
 // maxRefusals is how many runs of consecutive refused publishes are remembered per session.
 const maxRefusals = 1024
 
-// refusals records which of a session's publishes a full queue refused, so that a resubmission to a
-// later leader gets the same results. Submissions with a sequence below the field "floor" have been
-// forgotten.
+// refusals records which of a session's publishes were refused by a full queue, so that a
+// resubmission to a later leader gets the same results. Submissions with a sequence below
+// refusals.floor have been forgotten.
 type refusals struct {
 	floor uint64
 	runs  []refusal // ascending
@@ -42,8 +42,8 @@ func (r *refusals) add(seq uint64, op uint32) {
 	r.runs = append(r.runs, refusal{seq, op, op})
 }
 
-// has reports whether an op was refused. The result "known" is false if the op's submission lies
-// below r.floor.
+// has reports whether an op was refused. The second result is false if the answer is unknown, because
+// the op's submission is below r.floor.
 func (r *refusals) has(seq uint64, op uint32) (refused, known bool) {
 	if seq < r.floor {
 		return false, false

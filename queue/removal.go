@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Cause is why a message leaves its queue though no consumer acked it.
+// Cause is the reason why a message leaves its queue although no consumer acked it.
 type Cause uint8
 
 // The causes. Their values are in the log: never change one.
@@ -55,7 +55,7 @@ func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entr
 	d.removable = d.removable[:0]
 }
 
-// noteRemovable lists a settling message for the next Removable.
+// noteRemovable adds a settling message to the list for the next call of Removable.
 func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	if !dq.hasRemovable {
 		dq.hasRemovable = true
@@ -64,8 +64,8 @@ func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	dq.removable[why] = entry.AppendID(dq.removable[why], entry.MessageID(id))
 }
 
-// removalCause reports whether every leader must remove a message, and why. The message was either
-// dropped, or requeued too often.
+// removalCause reports whether every leader must remove a message, and why. That is the case if the
+// message was dropped, or was requeued too often.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true

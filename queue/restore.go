@@ -201,7 +201,7 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 	}
 }
 
-// restore decodes the data that the method "append" wrote.
+// restore decodes the data that dedupWindow.append wrote.
 func (w *dedupWindow) restore(in *blockReader) {
 	w.highest = in.uvarint()
 	w.first = w.highest - in.uvarint()
@@ -230,8 +230,8 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 // readName reads one part of a producer's key.
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
-// readTable decodes the output of tableImage.append into an empty table. It rejects keys for which
-// the function "known" returns false.
+// readTable decodes the output of tableImage.append into an empty table. It rejects a key if the
+// first callback does not know it.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)
@@ -254,7 +254,7 @@ const maxField = maxSettings + binary.MaxVarintLen64
 // whole.
 type blockReader struct {
 	fields  varint.Reader // decodes the current block
-	source  *bufio.Reader // nil once the decoder "fields" has the last block
+	source  *bufio.Reader // nil once the last block has been read
 	start   int64         // offset of the current block in the stream
 	readErr error
 }
@@ -263,7 +263,7 @@ type blockReader struct {
 // ends sooner. Slices that the decoder returns are valid until this method is called again.
 func (in *blockReader) next() *varint.Reader {
 	if in.source != nil && in.fields.Len() < maxField && !in.failed() {
-		used, _ := in.source.Discard(in.fields.Offset()) // These bytes are buffered.
+		used, _ := in.source.Discard(in.fields.Offset()) // This cannot fail: these bytes are buffered.
 		block, err := in.source.Peek(in.source.Size())
 		in.fields, in.start = varint.NewReader(block), in.start+int64(used)
 		if err != nil {

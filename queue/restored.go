@@ -17,8 +17,8 @@ type restoredFields struct {
 // caller enqueues next. Length limits never refuse the message, because it was in its queues
 // before. Brokers read the op from format level 1 on.
 //
-// In a RejectPublishDLX queue, a dropped message (Backlogged.Dropped) waits for its dead letter
-// again. In a drop-head queue it becomes ready, and any excess is dropped again.
+// In a RejectPublishDLX queue, a dropped message (Backlogged.Dropped) again waits to be dead-lettered.
+// In a drop-head queue the message becomes ready, and any excess is dropped again.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
 	deliveries := uint64(of.Deliveries)
 	if of.Dropped {
@@ -45,7 +45,7 @@ func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered {
 			// Messages arrive in id order, and delivered messages have the lowest ids. So if the queue was
-			// empty, this marks exactly the messages that the backup marks as redelivered.
+			// empty before the restore, RedeliverTo covers exactly the backup's redelivered messages.
 			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}

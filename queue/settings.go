@@ -10,12 +10,12 @@ import (
 )
 
 // Settings is the configuration of a queue in the machine. The encoding is a list of
-// tagged fields; empty fields are not written. A release that doesn't know a tag keeps the
-// field and passes it on, so brokers of two releases keep equal states.
+// tagged fields; empty fields are not written. A release that doesn't know a tag keeps the field
+// and passes it on, so brokers that run different releases keep equal states.
 type Settings struct {
 	Vhost     string // for diagnostics
 	Name      string // for diagnostics
-	AckQuorum string // leader, a number, majority or all; empty: the broker's default
+	AckQuorum string // "leader", a number, "majority" or "all"; empty for the broker's default
 	// Expires says that a message expires after MessageTTL, which is a whole number of
 	// milliseconds from 0 to maxTTL.
 	Expires    bool
@@ -38,22 +38,22 @@ type Settings struct {
 	Extra        []byte // encoded fields with tags that this version doesn't know
 }
 
-// maxSettings is the most bytes that a queue's settings may take.
+// maxSettings is the maximum size of a queue's encoded settings, in bytes.
 const maxSettings = 16 << 10
 
-// These constants are the tags of the fields. Never reuse a tag. (v) marks a value that is a varint.
+// These constants are the tags of the fields. Never reuse a tag. From tagTTL on, each value is a varint.
 const (
 	tagVhost         = 1
 	tagName          = 2
 	tagAckQuorum     = 3
-	tagTTL           = 4  // milliseconds(v)
-	tagDeliveryLimit = 5  // the delivery limit(v)
-	tagLength        = 6  // (v)
-	tagBytes         = 7  // (v)
-	tagOverflow      = 8  // (v)
-	tagUnusedFor     = 9  // milliseconds(v)
-	tagPriority      = 10 // the highest priority(v)
-	tagSingle        = 11 // 1(v)
+	tagTTL           = 4 // in milliseconds
+	tagDeliveryLimit = 5
+	tagLength        = 6
+	tagBytes         = 7
+	tagOverflow      = 8
+	tagUnusedFor     = 9  // in milliseconds
+	tagPriority      = 10 // the highest priority
+	tagSingle        = 11 // the value is always 1
 )
 
 func (s *Settings) append(dst []byte) []byte {

@@ -50,8 +50,8 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return held
 }
 
-// takeFrom finds the messages in the ranges that a channel holds. It gives each the state in the
-// argument "to" (settling or requeuing), and calls the function "taken" for each.
+// takeFrom finds the messages in the ranges that a channel holds. It puts each of them in the given
+// state (settling or requeuing), and passes its id to the callback.
 func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, taken func(id uint64)) {
 	dq := d.find(q)
 	if dq == nil {
@@ -76,8 +76,8 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 // be applied. So if they settle a message that is ready or requeuing, Resubmitted marks that message
 // as settling. Delivered messages keep their owner until the ops are applied.
 //
-// REQUIRES: the ops were not applied before. Otherwise a message that was requeued since would
-// stay settling forever. O(ops + messages settled).
+// REQUIRES: the ops were not applied before. If they were, a message that has been requeued since
+// then would stay settling forever. The cost is O(ops + messages settled).
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
@@ -112,7 +112,7 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 
 // Applied has to be called after each Machine.Apply, with its effects:
 //
-//   - Requeued messages are ready, unless they were delivered since.
+//   - Requeued messages become ready, unless they have been delivered again in the meantime.
 //   - Settled and purged messages are forgotten, regardless of their owner.
 //   - Queues with new messages are dispatched by the next DispatchPending.
 //   - Consumers of deleted queues are detached and returned, so that the caller can notify their
@@ -231,7 +231,7 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.forget(dq, entry.Range{First: 0, Last: math.MaxUint64})
 	dq.active = nil // No other consumer takes over.
 	first := len(d.cancelled)
-	for _, c := range slices.Clone(dq.consumers) { // the loop removes from dq.consumers
+	for _, c := range slices.Clone(dq.consumers) { // Clone, because the loop removes consumers from the slice.
 		if c.forGet {
 			d.removeConsumer(c)
 		} else {
@@ -264,7 +264,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 			continue
 		}
 		ch.closing = true
-		for _, c := range slices.Clone(ch.consumers) { // the loop removes from ch.consumers
+		for _, c := range slices.Clone(ch.consumers) { // Clone, because the loop removes consumers from the slice.
 			if c.unacked > 0 && held[c.queue] == 0 {
 				queues = append(queues, c.queue)
 			}

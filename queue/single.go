@@ -9,18 +9,18 @@ import (
 // that consumer detaches, the next one becomes active.
 //
 // The active consumer must stay the same when the leader changes. So each consumer has a number, its
-// precedence. The leader sends it to the consumer's gateway, which passes it to the next leader:
+// precedence. The leader sends this number to the consumer's gateway, which passes it to the next leader:
 //
-//  1. A consumer that is attached gets the next number.
-//  2. A consumer that becomes active gets the next number with activeFlag, before it gets any
+//  1. When a consumer attaches, it gets the next number.
+//  2. When a consumer becomes active, it gets the next number with activeFlag, before it gets any
 //     message.
 //  3. Under a new leader, the consumer with activeFlag and the highest number is active. If none
 //     has the flag, the lowest number wins. Several consumers may have the flag, because a leader may
-//     have given up on an active consumer that then reattaches to the next leader. The latest
-//     activation therefore counts. The same rule applies while a queue is being relocated here from
-//     another group: see arrival.go.
-//  4. An active consumer that reattaches after Recovered was called has lost its precedence, and
-//     gets a new number.
+//     have given up on an active consumer that then reattaches to the next leader. That is why the
+//     latest activation wins. The same rule applies while a queue is being relocated to this group:
+//     see arrival.go.
+//  4. If an active consumer reattaches only after the call of Recovered, it has lost its precedence
+//     and gets a new number.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -68,7 +68,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		return
 	}
 	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
-	decided := d.recovered && !dq.state.arriving() // Until this holds, older consumers may still reattach.
+	decided := d.recovered && !dq.state.arriving() // While this is false, older consumers may still reattach.
 	if c.Consumer.Precedence == 0 || decided && c.Consumer.Precedence >= activeFlag {
 		d.lastPrecedence++
 		c.Consumer.Precedence = d.lastPrecedence
@@ -79,7 +79,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 	case dq.active == nil:
 		dq.active = c
 	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
-		dq.active.leaveList() // If that consumer was woken, wakeNext wakes the channel's next consumer.
+		dq.active.leaveList() // If the replaced consumer was woken, wakeNext wakes its channel's next consumer.
 		dq.active = c
 	}
 }
@@ -104,7 +104,7 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if d.recovered && !dq.state.arriving() { // Until this holds, an older consumer may still reattach.
+	if d.recovered && !dq.state.arriving() { // While this is false, an older consumer may still reattach.
 		d.activate(dq.active)
 	}
 	d.newlyActive = append(d.newlyActive, dq.active.ID)
@@ -112,7 +112,7 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 }
 
 // confirmActive gives each active consumer a new precedence after a change of leader. Later leaders
-// then prefer it to a formerly active consumer that this leader has given up on. O(queues).
+// then prefer that consumer to any formerly active one that this leader has given up on. O(queues).
 func (d *Dispatcher) confirmActive() {
 	var single []*dispatchQueue
 	for _, dq := range d.queues {

@@ -41,8 +41,8 @@ func (d *Dispatcher) Unpause(id ConsumerID) {
 	}
 }
 
-// Reattach records that a suspended consumer is still there, and that n of its deliveries
-// wait for Credit. It reports whether the consumer is known.
+// Reattach records that a suspended consumer still exists, and that n of its deliveries are waiting
+// for a call of Credit. It reports whether the consumer is known.
 func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	c := d.consumers[id]
 	if c != nil {
@@ -53,9 +53,9 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 
 // Resume ends Suspend for channels whose gateway has reconnected, and resends lost deliveries.
 //
-// The function "has" reports whether a channel received a message. If it is nil, no delivery was lost.
+// The first callback reports whether a channel received a message. Pass nil if no delivery was lost.
 //
-// The function "resend" is called for each lost delivery, in queue order. It must not call the
+// The second callback is called for each lost delivery, in queue order. It must not call the
 // dispatcher.
 //
 // Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// table is a sorted map from ids to small values: the messages of a queue, the reference
-// counts of entries, the owners of deliveries. It consists of B+ tree leaves (chunks) in a plain
-// slice (the spine).
+// table is a sorted map from ids to small values. It stores, for example, the messages of a queue,
+// the reference counts of entries, or the owners of deliveries. It consists of B+ tree leaves
+// (chunks) in a plain slice (the spine).
 //
 // In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
 // allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
@@ -21,7 +21,7 @@ import (
 // The zero value of V marks deleted slots and can't be stored.
 type table[V comparable] struct {
 	pool   *pool[V]
-	chunks []*chunk[V] // the spine. Invariant: bases ascend, spans don't overlap
+	chunks []*chunk[V] // the spine. Invariant: the chunks are sorted by base, and their key ranges don't overlap
 	recent [2]int      // chunks where the last searches ended, newest first
 	live   int
 	epoch  uint64 // raised by each snapshot; older chunks are copied before a write
@@ -71,7 +71,7 @@ func (t *table[V]) get(key uint64) (v V, ok bool) {
 	return c.vals[slot], c.vals[slot] != zero
 }
 
-// next returns the first key that is not below "from".
+// next returns the first key at or above the given one.
 func (t *table[V]) next(from uint64) (key uint64, v V, ok bool) {
 	if t.live == 0 {
 		return 0, v, false
@@ -144,7 +144,7 @@ func (t *table[V]) highestGap(upto uint64) uint64 {
 	return upto
 }
 
-// each calls fn for every key that is not below "from", until fn returns false. fn must not change
+// each calls fn for every key at or above the given one, until fn returns false. fn must not change
 // the table.
 func (t *table[V]) each(from uint64, fn func(key uint64, v V) bool) {
 	var zero V
@@ -292,8 +292,8 @@ func (t *table[V]) delete(key uint64) {
 // must not change the table. O(chunks touched).
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
-	i, emptied := start, start // emptied: one past the last chunk without keys
-	cut := -1                  // the first chunk without keys
+	i, emptied := start, start // emptied is the index after the last chunk that became empty
+	cut := -1                  // the index of the first chunk that became empty
 	for ; i < len(t.chunks) && t.chunks[i].base <= last; i++ {
 		if t.chunks[i].end() < first {
 			continue
@@ -417,7 +417,7 @@ func (t *table[V]) clear() {
 	t.chunks, t.live = nil, 0
 }
 
-// snapshot returns the spine; its chunks don't change any more.
+// snapshot returns a copy of the spine. The chunks in that copy never change again.
 func (t *table[V]) snapshot() []*chunk[V] {
 	t.epoch++
 	return slices.Clone(t.chunks)

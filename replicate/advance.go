@@ -20,11 +20,11 @@ type Apply func(term, index uint64, payload []byte) error
 // states to the log, and applies committed entries. The Node's owner calls Advance after each call
 // of another method, or after several such calls.
 //
-// It returns more = true if it stopped after applying Config.MaxApply bytes, so that the owner can
-// handle ticks and messages first. If more is false, any remaining work waits for the log, another
-// member or a tick. An error from the callback "apply" fails the Node.
+// The first result is true if Advance stopped after applying Config.MaxApply bytes, so that the owner
+// can handle ticks and messages first. If it is false, any remaining work waits for the log, another
+// member or a tick. An error from the callback fails the Node.
 //
-// REQUIRES: apply does not call the Node, except for SendCommits.
+// REQUIRES: the callback calls no method of the Node except SendCommits.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
 	if n.err != nil {
 		return false, n.err
@@ -157,8 +157,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// raft may also include a response that acknowledges, to an earlier leader, entries that this write
-	// replaces. Those entries never reached the disk, so that response is dropped.
+	// The responses may include one that tells an earlier leader that some entries are stored, although
+	// this write replaces those entries. They never reached the disk, so that response is dropped.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
@@ -171,7 +171,7 @@ func (n *Node) write(m *raftpb.Message) error {
 		n.storage.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
 	}
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
-		return fmt.Errorf("raft appended up to %d, but Propose predicted index %d", last, expected)
+		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)
 	}
 	n.proposed = 0
 	var state *HardState
@@ -225,7 +225,7 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 			n.outbox = append(n.outbox, m)
 			continue
 		}
-		// raft returns an error if this member was removed from the group.
+		// The error is ignored: raft returns one if this member was removed from the group.
 		_ = n.raft.Step(m)
 		n.dirty = true
 	}

@@ -13,21 +13,23 @@ type Budget struct {
 	rings     atomic.Int64 // number of rings that hold more than idleBytes
 }
 
-// Divisors of the per-ring limit. idleShare gives Budget.idleBytes (80 KiB of 20 MiB). A group is busy
-// if it appends more than 1/busyShare of the limit between two calls of ForgetRecent.
+// These constants divide the per-ring limit. Dividing it by idleShare gives Budget.idleBytes (80 KiB
+// for a limit of 20 MiB). A group is busy if it appends more than 1/busyShare of the limit between
+// two calls of ForgetRecent.
 const (
 	idleShare = 256
 	busyShare = 16
 )
 
-// NewBudget returns a budget with the total "limit" and the per-ring limit "each", both in bytes.
+// NewBudget returns a budget with the given total limit and per-ring limit, both in bytes.
 func NewBudget(limit, each int64) *Budget {
 	return &Budget{limit: limit, each: each, idleBytes: each / idleShare}
 }
 
-// share returns the byte limit for a ring that now holds "own" bytes. The ring may use the space that
-// the other rings leave free, and always at least an equal share of the budget. The other rings shrink
-// on their next append or when they go quiet. Until then the total stays below twice the limit.
+// share returns the byte limit for a ring that now holds the given number of bytes. The ring may use
+// the space that the other rings leave free, and always at least an equal share of the budget. The
+// other rings shrink on their next append or when they go quiet. Until then the total may exceed the
+// limit, but stays below twice the limit.
 func (b *Budget) share(own int64) int64 {
 	return min(b.each, max(b.limit-(b.held.Load()-own), b.limit/max(b.rings.Load(), 2)))
 }

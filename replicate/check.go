@@ -10,24 +10,24 @@ import (
 // ErrMessage is returned by Step for a message that no correct member would send.
 var ErrMessage = errors.New("replicate: invalid message")
 
-// maxNumber is more than any term or index can reach. Larger numbers are rejected, because raft adds
-// to terms and indexes without checking for an overflow.
+// maxNumber is higher than any real term or index. Larger numbers are rejected, because raft adds to
+// terms and indexes without checking for an overflow.
 const maxNumber = 1 << 62
 
-// check validates a message from another broker before raft sees it: raft trusts its
-// input, and panics on contradictions.
+// check validates a message from another broker before raft sees it. raft trusts its input, and
+// panics if a message is inconsistent with itself or with the local log.
 func (n *Node) check(m *raftpb.Message) error {
 	switch {
 	case m == nil:
 		return fmt.Errorf("%w: the message is nil", ErrMessage)
 	case m.GetTo() != n.config.ID:
-		return fmt.Errorf("%w: for member %x, not %x", ErrMessage, m.GetTo(), n.config.ID)
+		return fmt.Errorf("%w: the recipient is member %x, but this is member %x", ErrMessage, m.GetTo(), n.config.ID)
 	case m.GetFrom() == 0 || m.GetFrom() == n.config.ID:
-		return fmt.Errorf("%w: from member %x", ErrMessage, m.GetFrom())
+		return fmt.Errorf("%w: the sender %x is zero or this member itself", ErrMessage, m.GetFrom())
 	case m.GetTerm() == 0:
-		return fmt.Errorf("%w: without a term", ErrMessage)
+		return fmt.Errorf("%w: the term is missing", ErrMessage)
 	case max(m.GetTerm(), m.GetIndex(), m.GetRejectHint()) > maxNumber:
-		return fmt.Errorf("%w: term %d, index %d, hint %d", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
+		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -40,7 +40,7 @@ func (n *Node) check(m *raftpb.Message) error {
 		}
 	}
 	if !betweenMembers(m.GetType()) {
-		return fmt.Errorf("%w: type %v", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: unexpected type %v", ErrMessage, m.GetType())
 	}
 	return nil
 }
@@ -52,11 +52,11 @@ func checkEntries(m *raftpb.Message) error {
 	for _, e := range m.GetEntries() {
 		index++
 		if e.GetIndex() != index || e.GetTerm() < term || e.GetTerm() == 0 || e.GetTerm() > m.GetTerm() {
-			return fmt.Errorf("%w: entry %d/%d at index %d after term %d, from a leader of term %d",
+			return fmt.Errorf("%w: an entry has term %d and index %d; want index %d and a nonzero term from %d (the previous entry's) to %d (the leader's)",
 				ErrMessage, e.GetTerm(), e.GetIndex(), index, term, m.GetTerm())
 		}
 		if e.GetType() < raftpb.EntryNormal || e.GetType() > raftpb.EntryConfChangeV2 {
-			return fmt.Errorf("%w: entry %d/%d of type %d", ErrMessage, e.GetTerm(), e.GetIndex(), e.GetType())
+			return fmt.Errorf("%w: the entry with term %d and index %d has the unknown type %d", ErrMessage, e.GetTerm(), e.GetIndex(), e.GetType())
 		}
 		term = e.GetTerm()
 	}

@@ -9,19 +9,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// The encoding of a message between members. It is written by hand because protobuf copies each
-// payload twice when it is sent and once when it is received. With three members, that costs 7 µs
-// per KiB. Integers are uvarints, unless a size in bytes follows the field's name. Ids are 8 bytes,
-// little-endian.
+// This file encodes the messages between members. The codec is written by hand because protobuf
+// copies each payload twice when it is sent and once when it is received. With three members, those
+// copies cost 7 µs per KiB. In the layout below, integers are uvarints, unless a size in bytes
+// follows the field's name. Ids are 8 bytes, little-endian.
 //
-//	type 1 | flags 1 | recipients 1 | recipients … | from | term | log term |
-//	index | commit | reject hint, if flagged | context length, context, if flagged |
-//	entries | entries × ( kind 1 | term | length ) | payloads …
+//	type 1 | flags 1 | recipient count 1 | recipient ids … | from | term | log term |
+//	index | commit | reject hint (if flagged) | context length, context (if flagged) |
+//	entry count | entry count × ( kind 1 | term | length ) | payloads …
 //
 // The indexes of the entries are not sent, because they continue from the message's index. Payloads
 // come last, one after the other. So a sender can pass them on without copying
 // (AppendMessageHead), and a receiver's entries share the memory of the message
-// (ParseMessage). The frame around the message names the group.
+// (ParseMessage). The group's id is in the enclosing frame, not in the message.
 
 const (
 	flagReject = 1 << iota
@@ -33,7 +33,7 @@ const (
 // maxRecipients is the most recipients that one encoded message can have.
 const maxRecipients = 255
 
-// AppendMessage appends the encoding of m for the members in "to"; m.To is ignored. It
+// AppendMessage appends the encoding of m for the given recipients; m.To is ignored. It
 // does not allocate if dst has enough capacity.
 //
 // REQUIRES: m is a message that a Node gave to its Transport; at most 255 recipients.
@@ -49,7 +49,7 @@ func AppendMessage(dst []byte, to []uint64, m *raftpb.Message) []byte {
 // adding the payloads of m's entries, in order.
 func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 	if err := sendable(m); err != nil || len(to) > maxRecipients {
-		panic(fmt.Sprintf("replicate: to %x: %v", to, err))
+		panic(fmt.Sprintf("replicate: can't encode a message to the members %x: %v", to, err))
 	}
 	var flags byte
 	if m.GetReject() {
@@ -88,14 +88,14 @@ func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 // sendable returns an error if the encoding cannot represent m.
 func sendable(m *raftpb.Message) error {
 	if !betweenMembers(m.GetType()) {
-		return fmt.Errorf("%w: type %v", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: unexpected type %v", ErrMessage, m.GetType())
 	}
 	if m.GetSnapshot() != nil || len(m.GetResponses()) > 0 || m.GetVote() != 0 {
 		return fmt.Errorf("%w: %v has fields that only local messages may have", ErrMessage, m.GetType())
 	}
 	for i, e := range m.GetEntries() {
 		if e.GetIndex() != m.GetIndex()+1+uint64(i) || e.GetType() < 0 || e.GetType() > 0xff {
-			return fmt.Errorf("%w: entry %d of type %v after %d", ErrMessage, e.GetIndex(), e.GetType(), m.GetIndex()+uint64(i))
+			return fmt.Errorf("%w: entry %d of type %v has an invalid type or does not follow index %d", ErrMessage, e.GetIndex(), e.GetType(), m.GetIndex()+uint64(i))
 		}
 	}
 	return nil
@@ -173,9 +173,9 @@ func (b *messageBox) message() *raftpb.Message {
 	return m
 }
 
-// parseEntries decodes the heads of "count" entries and then their payloads. The entries are
-// allocated together, so their memory is freed only with the last of them. That is acceptable,
-// because they also enter and leave the Ring together.
+// parseEntries decodes the heads of the given number of entries, and then their payloads. The entries
+// are allocated together, so their memory is freed only when none of them is in use. That is
+// acceptable, because they also enter and leave the Ring together.
 func parseEntries(r *varint.Reader, after uint64, count int) []*raftpb.Entry {
 	boxes := make([]entryBox, count)
 	entries := make([]*raftpb.Entry, count)

@@ -48,9 +48,9 @@ func (n *Node) isReplicating(id uint64) bool {
 	return yes
 }
 
-// SendCommits sends the delayed appends of each member for which the function "to" returns true. For
-// one second afterwards, entries for these members are not delayed (see lazy_append.go). Unlike other
-// methods, SendCommits may be called from the Apply callback.
+// SendCommits sends the delayed appends of each member that matches the predicate. For one second
+// afterwards, entries for these members are not delayed (see lazy_append.go). Unlike other methods,
+// SendCommits may be called from the Apply callback.
 func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return

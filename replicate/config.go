@@ -30,10 +30,10 @@ const (
 	defaultRetainFollower    = 4 << 20
 )
 
-// Config configures a Node. Group, ID, Voters, Log and Notify are required, and
-// Transport if there is more than one voter. A bound of 0 takes its default.
+// Config configures a Node. Group, ID, Voters, Log and Notify are required. Transport is required if
+// there is more than one voter. A limit of 0 selects its default.
 type Config struct {
-	// Group names the log and the state machine.
+	// Group identifies the group, and so its log entries and its state machine.
 	Group entry.GroupID
 	// ID is this member's raft id: the incarnation of the broker's data
 	// directory. An id whose log was lost must never be used again.
@@ -53,7 +53,7 @@ type Config struct {
 	Promised entry.Position
 	// Log keeps the group's entries and hard state.
 	Log Log
-	// Transport takes the messages to other members.
+	// Transport carries messages to the other members.
 	Transport Transport
 	// Notify gets the completion of each write, in order, on the log's goroutine. It
 	// must not block for long and must not call the Node: it posts to the owner's loop,
@@ -70,8 +70,8 @@ type Config struct {
 	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
 	// are not needed for a commit. The owner calls SendDelayed to send them. See lazy_append.go.
 	LazyAppends bool
-	// Feeder serves mirrors that are far behind. Without one they are served like the
-	// others, from the Log and on the owner's loop.
+	// Feeder reads entries for mirrors that are far behind. If it is nil, the Node reads their entries
+	// from the Log on the owner's loop, as for any other mirror.
 	Feeder Feeder
 
 	// Recent bounds the memory for recent entries, across all groups that share it. By default the
@@ -81,9 +81,8 @@ type Config struct {
 	// ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer entries evict
 	// them.
 	OnRecent func()
-	// MaxUncommitted bounds the payload bytes that are proposed and not applied;
-	// Propose returns ErrBusy beyond it. A single proposal may be of any size. 64 MiB
-	// by default.
+	// MaxUncommitted bounds the payload bytes that are proposed but not yet applied. Beyond this bound,
+	// Propose returns ErrBusy. A single proposal may be of any size. 64 MiB by default.
 	MaxUncommitted uint64
 	// MaxApply bounds the payload bytes that are read and applied at once, and also the bytes that one
 	// Advance applies. A larger entry is applied alone. 1 MiB by default.
@@ -110,8 +109,8 @@ type Log interface {
 	// Append hands entries to the log's writer, and also the hard state if that is not nil.
 	//   - An entry at index i discards all older entries of the group from i on.
 	//   - Entries and their payloads must not change afterwards.
-	//   - The callback "done" is called once the entries and the hard state are durable. It is called in
-	//     the order of the Append calls, on another goroutine and never from within Append.
+	//   - The callback is called once the entries and the hard state are durable. Callbacks run in the
+	//     order of the Append calls, on another goroutine and never from within Append.
 	//   - If the log writes entries and hard state separately, the hard state goes first.
 	//   - Append may block while too much data is waiting to be written.
 	Append(group entry.GroupID, entries []Entry, state *HardState, done func(error))
@@ -123,7 +122,7 @@ type Log interface {
 	Term(group entry.GroupID, index uint64) (uint64, error)
 	// Read returns the entries from index lo on, up to but not including hi: as many as
 	// fit into maxBytes of payload, and at least one. The payloads belong to the
-	// caller. An entry can be read once its Append has called "done".
+	// caller. An entry can be read once its Append has called the callback.
 	Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]Entry, error)
 	// HardState returns the last hard state that was appended, or false if there is none.
 	HardState(group entry.GroupID) (HardState, bool)
@@ -139,7 +138,7 @@ type HardState = entry.HardState
 type Transport interface {
 	// Send takes messages for delivery, each to the member in its field To. It
 	// must not block, must not keep the slice, and must not change a message.
-	// It may lose, duplicate and reorder them.
+	// It may lose, duplicate and reorder messages.
 	Send(messages []*raftpb.Message)
 }
 
@@ -160,9 +159,9 @@ func (c *Config) validate() error {
 	case c.ID == raft.None || raft.IsLocalMsgTarget(c.ID):
 		return fmt.Errorf("%w: raft id %d is reserved", ErrConfig, c.ID)
 	case c.Log == nil:
-		return fmt.Errorf("%w: no log", ErrConfig)
+		return fmt.Errorf("%w: Log is nil", ErrConfig)
 	case c.Notify == nil:
-		return fmt.Errorf("%w: no notify", ErrConfig)
+		return fmt.Errorf("%w: Notify is nil", ErrConfig)
 	}
 	if c.Members.Empty() {
 		c.Members = Members{Voters: c.Voters}
@@ -171,7 +170,7 @@ func (c *Config) validate() error {
 	case c.Transport == nil && !c.Members.sole(c.ID):
 		return fmt.Errorf("%w: no transport to members %+v", ErrConfig, c.Members)
 	case c.Members.Has(raft.None):
-		return fmt.Errorf("%w: members %+v", ErrConfig, c.Members)
+		return fmt.Errorf("%w: the members %+v include the id 0", ErrConfig, c.Members)
 	}
 	if c.Recent == nil {
 		c.Recent = NewBudget(defaultRecent, defaultRecent)

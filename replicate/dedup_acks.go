@@ -11,7 +11,8 @@ type ack struct{ to, term, index uint64 }
 // dozen goroutine hand-offs.
 //
 // Dropping a duplicate is safe. A leader that lost the first response, or is probing, sends entries
-// or a heartbeat before it needs another response. Either message resets lastAck.
+// or a heartbeat before it needs another response. Either message resets lastAck, so the next
+// response is sent.
 func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return false

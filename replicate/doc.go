@@ -19,7 +19,7 @@
 //	                   its responses wait in the write queue       │ fsync
 //	 (a channel) ◀────────────────── Config.Notify ◀──────────────┘ done
 //	 Completed ────▶ responses of every write up to this one:
-//	                 those to this member are stepped, the others sent
+//	                 those to this member go to raft, the others are sent
 //	 Advance ──────▶ MsgStorageApply: entries from the Ring, or from the log
 //	                 in bounded pieces ─▶ apply(term, index, payload)
 //	                 more = true: the owner first handles its ticks
@@ -34,8 +34,9 @@
 //   - A new term or vote needs its own write. A new commit index does not: it is stored
 //     with the next write (the Raft thesis, section 3.8, lists it as volatile).
 //   - An entry is applied once it is committed and durable here.
-//   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, that takes
-//     this member's disk, the disks that mirrors reported in this term, or the commit.
+//   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, the entry
+//     must be on this member's disk, be on enough disks as reported by mirrors in this term, or be
+//     committed.
 //   - A fence, which locks out the leaders of earlier terms, is stored as a term: see Fence.
 //
 // # Messages to mirrors
@@ -73,9 +74,9 @@
 //
 // # Log records
 //
-// The payload of a normal entry is stored as it is. A configuration change is marked by
-// Entry.Kind, which the log stores as one opaque byte; its payload is raft's protobuf
-// encoding. The package has no format of its own.
+// The payload of a normal entry is stored unchanged. A configuration change is marked by Entry.Kind,
+// which the log stores as one opaque byte. The payload of such a change is raft's protobuf encoding.
+// The package has no format of its own.
 //
 // # Failures
 //

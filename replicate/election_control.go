@@ -28,7 +28,8 @@ func (n *Node) Campaign() (err error) {
 // a message of that term from another member would. A leader steps down.
 //
 // A member whose term is more than one below another member's fence (see Fence) must call RaiseTerm
-// before it campaigns. Without that, it would win a term whose entries the fenced members refuse.
+// before it campaigns. If it did not, it would become leader in a term below the fence, and the fenced
+// members would refuse its entries.
 func (n *Node) RaiseTerm(term uint64) (err error) {
 	if n.err != nil {
 		return n.err
@@ -119,7 +120,7 @@ func (n *Node) ReportUnreachable(id uint64) {
 //
 // Once Fenced returns the given term, Status.Last is a promise: no earlier leader can append
 // to this log any more, not even after a restart. To ensure this, the log stores the fence as
-// this member's own term, without a vote; a member that restarts with that term ignores all
+// this member's own term, without a vote. A member that restarts with that term ignores all
 // lower terms. Fence costs an fsync.
 //
 // REQUIRES: Advance was called since the last Step.
@@ -151,7 +152,7 @@ func (n *Node) stateToLog() HardState {
 	return HardState{Term: n.fence, Commit: n.hardState.Commit}
 }
 
-// noteLogged records the hard state that the log is given.
+// noteLogged records the hard state that is being passed to the log.
 func (n *Node) noteLogged(state HardState) *HardState {
 	n.loggedState = state
 	return &state
@@ -168,11 +169,11 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 	return false
 }
 
-// DisableElectionTimeout sets whether ticks are barred from starting elections. They must be barred
-// in a group of N members whose ack quorum n is more than 1 and less than a majority. In such a group
-// the winner has to know the log positions of N−n+1 members, and raft does not ask for them. The owner
-// then starts elections itself: it calls ForgetLeader on every member that should vote, and then
-// Campaign.
+// DisableElectionTimeout turns off, or on again, the elections that ticks start. They must be off in
+// a group of N members whose ack quorum n is more than 1 and less than a majority. In such a group the
+// winner has to know the log positions of N−n+1 members, and raft does not ask for those positions.
+// Instead, the owner starts elections itself: it calls ForgetLeader on every member that should vote,
+// and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms.
@@ -192,8 +193,8 @@ func (n *Node) Tick() {
 	n.dirty = true
 }
 
-// Paused handles a pause of this process that was longer than an election timeout. Another leader
-// may have been elected meanwhile, so a leader steps down unless it is the only voter.
+// Paused must be called if this process was paused for longer than an election timeout. Another
+// leader may have been elected meanwhile, so a leader steps down unless it is the only voter.
 //
 // The owner calls Paused before it handles any message that arrived during the pause. In the opposite
 // order, old answers would count as fresh ones.

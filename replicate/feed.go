@@ -15,13 +15,13 @@ import (
 //   - Sending as fast as the mirror accepts entries would use up disk, CPU and network
 //     capacity that publishers need.
 //
-// So the owner reads such entries ahead on another goroutine, and decides when they may be sent
-// (Feeder). Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot,
-// finds none available, and retries later with its state unchanged.
+// So the owner's Feeder reads such entries ahead on another goroutine, and decides when they may be
+// sent. Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot, finds
+// none available, and retries later with its state unchanged.
 //
-// This is called pacing. Commits that need such a mirror do not wait long, for two reasons. Only
-// entries that are already committed are paced. And while nothing commits, there is no publisher
-// traffic for which pacing would have to hold entries back.
+// This is called pacing. A commit that needs such a mirror does not wait long, for two reasons.
+// First, only entries that are already committed are paced. Second, pacing holds entries back only to
+// protect publisher traffic, and there is no such traffic while nothing commits.
 
 const (
 	// feedNear is the size of the log's tail that is never paced, because commits may wait for it.
@@ -54,11 +54,11 @@ var errNotYet = raft.ErrCompacted
 
 // feed holds entries that were read ahead for one mirror.
 type feed struct {
-	// next is the index that follows the last element of "entries". The elements are consecutive.
+	// next is the index after the last entry of the feed. The entries are consecutive.
 	next    uint64
 	entries []*raftpb.Entry
 	bytes   uint64
-	reading bool   // a Fetch from the index "next" on is pending
+	reading bool   // a Fetch that starts at feed.next is pending
 	upto    uint64 // entries before this index may be read
 	asked   uint64 // the tick in which raft last asked for this feed's entries
 }
@@ -140,7 +140,7 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	}
 	at := slices.IndexFunc(n.storage.feeds, func(f *feed) bool { return f.reading && f.next == lo })
 	if at < 0 {
-		return // The read was for an earlier leadership, or its feed was replaced.
+		return // The read began while this member led in an earlier term, or its feed was replaced.
 	}
 	f := n.storage.feeds[at]
 	f.reading = false

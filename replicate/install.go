@@ -17,15 +17,17 @@ import (
 // may have gigabytes, so the Nodes' owners transfer it. And with a mirror in StateSnapshot, the leader
 // waits for a report that may get lost. Instead the leader's Storage never has a snapshot, so raft
 // keeps probing the mirror.
+//
 // When the transfer is complete, the mirror's owner gives the snapshot's metadata to its local
 // raft. raft's response lets the current leader resume replication after the snapshot.
 //
 //	leader's owner                           mirror's owner
 //	NeedSnapshot → mirror
-//	SnapshotStarted(mirror, at)  offer at ─▶ Offer(at): false, and raft answers
-//	                                         where it is; or true:
-//	     state, members, bodies above ◀───── log.HardState's commit
-//	                  … bytes … ───────────▶ stages them
+//	SnapshotStarted(mirror, at)  offer at ─▶ Offer(at): if false, raft reports
+//	                                         its position, and the transfer ends
+//	                         commit index ◀─ if true, answers with the log's commit
+//	state, members, and the bodies
+//	after that commit index ───────────────▶ stores them temporarily
 //	                                         Install(at, members): true
 //	                                         swaps the state machine, replaces
 //	                                         the log by the checkpoint (fsync)
@@ -95,7 +97,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 // position, and raft tells the leader so.
 //
 // Errors: ErrInstalling while another snapshot is being installed or an Advance is due;
-// ErrMembers if this member is not in the argument "members"; ErrFailed.
+// ErrMembers if the given members don't include this member; ErrFailed.
 func (n *Node) Install(at entry.Position, members Members) (adopted bool, err error) {
 	switch {
 	case n.err != nil:

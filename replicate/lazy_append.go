@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Lazy appends. A commit needs a majority of the copies, so with three copies it need not wait
-// for one mirror. That mirror is called lazy. With Config.LazyAppends the leader collects
+// Lazy appends. A commit needs only a majority of the copies, so with three copies it can skip one
+// mirror. That mirror is called lazy. With Config.LazyAppends the leader collects
 // small appends to lazy mirrors and sends several as one. When publishes come one at a
 // time, this saves a third of all fsyncs and wake-ups. While the entries are delayed, they are
 // still on the disks of a majority, like any other confirmed entry.
@@ -76,7 +76,8 @@ func (n *Node) isLazy(m *raftpb.Message) bool {
 }
 
 // mergeAppends merges a delayed append with the next append to the same mirror. If the two are not
-// contiguous, raft has restarted from the mirror's last acknowledged entry, and only "next" is returned.
+// contiguous, raft has restarted from the mirror's last acknowledged entry. In that case only the
+// newer append is returned.
 func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
 	if delayed == nil || len(delayed.GetEntries()) == 0 || next.GetIndex() != delayed.GetIndex()+uint64(len(delayed.GetEntries())) {
 		return next

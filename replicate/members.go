@@ -106,14 +106,14 @@ func (n *Node) Members() Members { return n.storage.members.clone() }
 // two Members values.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
-// MembersChangedAt returns the log's last index at the latest membership change, as far as this
-// leader knows.
+// MembersChangedAt returns the index at which the log ended when the membership last changed, as far
+// as this leader knows.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
 // MembersDurable reports, on a leader, whether a majority has persisted the commit of the last
 // membership change. The commit index is persisted only with a later entry. Until then a removed
 // member may still be needed: if all members crashed, they would restart with the old configuration
-// and ask for its vote again.
+// and need the removed member's vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // ProposeConfChange proposes a change of the group's members. If an earlier change is not applied
@@ -161,7 +161,7 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 	}
 	n.storage.members = membersOf(n.raft.ApplyConfChange(change))
 	n.memberChanges++
-	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Entries up to here may be from before the change.
+	n.membersChangedAt = n.storage.terms.last + uint64(n.proposed) // Entries up to this index may have been proposed before the change.
 	n.dirty = true
 	n.repeatReadIndex()
 	return nil

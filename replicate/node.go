@@ -25,7 +25,7 @@ var (
 	ErrFailed = errors.New("replicate: the group has failed on this broker")
 	// ErrState is returned by New when log, hard state and checkpoint contradict one
 	// another: this member has lost something that it promised to keep.
-	ErrState = errors.New("replicate: log and checkpoint do not fit together")
+	ErrState = errors.New("replicate: the log and the checkpoint contradict each other")
 )
 
 // Node is one member of one group. Only the owner's loop may call its methods. Any goroutine may
@@ -43,7 +43,7 @@ type Node struct {
 	// err is why the Node failed. It wraps ErrFailed, and is never cleared.
 	err error
 
-	// loggedState is the newest hard state that the log was given. Its Commit lags.
+	// loggedState is the newest hard state that was passed to the log. Its commit index may be stale.
 	loggedState HardState
 	// role, leader and hardState are the values from raft's last Ready.
 	role      Role
@@ -51,8 +51,8 @@ type Node struct {
 	hardState HardState
 
 	applied entry.Position
-	// uncommitted is the payload bytes proposed in this leadership and not yet applied. proposed is
-	// the number of proposed entries not yet handed to the log.
+	// uncommitted counts the payload bytes that were proposed since this member became leader, and are
+	// not yet applied. proposed is the number of proposed entries not yet handed to the log.
 	uncommitted uint64
 	proposed    uint64
 
@@ -88,22 +88,22 @@ type Node struct {
 	contacts map[uint64]contact
 	// snapshots maps a mirror to the index of the snapshot being sent to it.
 	snapshots map[uint64]uint64
-	// fence is the term below which leaders are refused. fenceWrite is the write that makes it
-	// durable. fenceDurable is the highest fence that is known to be durable.
+	// Leaders of terms below fence are refused. fenceWrite is the number of the write that makes the
+	// fence durable. fenceDurable is the highest fence that is known to be durable.
 	fence, fenceWrite, fenceDurable uint64
 	// noElectionTimeout stops ticks from starting elections.
 	noElectionTimeout bool
-	// memberChanges counts the changes of the members. membersChangedAt is the last
-	// entry that the log had when the last change was applied.
+	// memberChanges counts the membership changes. membersChangedAt is the index at which the log ended
+	// when the latest change was proposed or applied.
 	memberChanges    int
 	membersChangedAt uint64
 	// readStates are confirmed read indexes that wait until their index is applied. ReadIndex requests
 	// are numbered: readConfirmed is the highest completed number, and readAsked is the last one requested.
 	readStates               []raft.ReadState
 	readConfirmed, readAsked uint64
-	// transferred is whether TransferLeader was called in this leadership.
+	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
-	// These fields are reused to avoid allocations: Idle uses "mirrors"; Match uses "matches" and "collect".
+	// These fields are reused to avoid allocations. Idle uses the first one, and Match uses the other two.
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
@@ -123,7 +123,7 @@ func New(config Config) (node *Node, err error) {
 		return config.Log.Term(config.Group, index)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("replicate: terms of group %d: %w", config.Group, err)
+		return nil, fmt.Errorf("replicate: read the terms of group %d: %w", config.Group, err)
 	}
 	handed, _ := config.Log.HardState(config.Group)
 	state, err := initialState(handed, config.Applied, &known)
@@ -149,7 +149,7 @@ func New(config Config) (node *Node, err error) {
 		commitSentAt:   make(map[uint64]uint64),
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
-	n.fence = handed.Term // the term of the last start, or an earlier fence
+	n.fence = handed.Term // The stored term may be a fence that was set before the restart.
 	defer n.recoverRaft(&err)
 	n.raft, err = raft.NewRawNode(config.raft(n.storage, raftLogger{config.Logger.With("group", config.Group)}))
 	return n, err
@@ -160,7 +160,8 @@ func New(config Config) (node *Node, err error) {
 //     committed entries. It may be higher than the last entry, if the log lost a
 //     tail that was not synced.
 //   - The stored term may be lower than the last entry's term, after a crash between the two
-//     writes. The member has then neither responded nor voted in the last entry's term.
+//     writes. In that case the member has neither responded nor voted in the last entry's term, so
+//     it can safely adopt that term and clear its vote.
 func initialState(stored HardState, applied entry.Position, known *terms) (HardState, error) {
 	floor, last := known.floor(), known.end()
 	if applied.Index < floor.Index || applied.Index > last.Index || applied.Term != known.at(applied.Index) {
@@ -241,8 +242,8 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	return err
 }
 
-// Checkpointed records that the log's floor was raised to the position "at". Entries below it are no
-// longer sent to mirrors.
+// Checkpointed records that the log's floor was raised to the given position. Entries below the floor
+// are no longer sent to mirrors.
 //
 // REQUIRES: the entry at that position was applied.
 func (n *Node) Checkpointed(at entry.Position) {
@@ -307,7 +308,7 @@ type Status struct {
 	// not durable yet.
 	InFlightWrites, InFlightEntries int
 	InFlightBytes                   uint64
-	// Uncommitted is the payload bytes that were proposed here and are not applied yet.
+	// Uncommitted counts the payload bytes that this member has proposed and not yet applied.
 	Uncommitted uint64
 	// Err is why the Node failed, or nil. A failed Node reports itself as a Follower without a
 	// leader.
@@ -337,9 +338,9 @@ func (n *Node) fail(reason error) error {
 	return n.err
 }
 
-// recoverRaft turns a panic in raft into a failure of this Node. raft panics on a log error or a
-// contradiction. raft's state is undefined afterwards, so a failed Node never calls raft again. Other
-// panics propagate.
+// recoverRaft turns a panic in raft into a failure of this Node. raft panics if the log returns an
+// error, or if a message contradicts the log. raft's state is undefined afterwards, so a failed Node
+// never calls raft again. Other panics propagate.
 func (n *Node) recoverRaft(err *error) {
 	switch reason := recover().(type) {
 	case nil:

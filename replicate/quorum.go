@@ -25,8 +25,9 @@ const (
 )
 
 // ConfirmedIndex returns the index up to which entries are confirmed under a quorum, as far as this
-// leader knows. On other members it returns 0, unless the commit index alone decides. The owner calls
-// it after each Advance. It costs O(members). For each quorum n, a confirmed entry is:
+// leader knows. On a member that does not lead, it returns 0 unless the quorum depends only on the
+// commit index. The owner calls it after each Advance. It costs O(members). For each quorum n, a
+// confirmed entry is:
 //
 //	QuorumLeader               on this disk, and HeardFromMajority
 //	1 < n < majority           on the disks of n voters, with an entry of this term
@@ -40,16 +41,16 @@ const (
 //
 // # Quorums below the majority
 //
-// With such a quorum n, an entry survives n−1 losses only if the next leader has compared the log
-// positions of N−n+1 of the N members, all fenced against older leaders (see Fence and
+// With such a quorum n, an entry survives the loss of n−1 members only if the next leader has compared
+// the log positions of N−n+1 of the N members, all fenced against older leaders (see Fence and
 // DisableElectionTimeout). Like a commit, a confirmation needs an entry of the current term. Without
-// that entry, a member with an entry from an intermediate term would outrank the n copies.
+// that entry, a member with an entry from an intermediate term would win the election against the n
+// members that have the confirmed entry.
 //
 // In these cases such a quorum waits for the commit, as a majority does:
-//   - After TransferLeader, for the rest of this leadership. The new leader campaigns
-//     without asking for positions, and may still do so when the transfer seems to have
-//     failed.
-//   - In a term below this member's own fence: the fence binds the member itself too.
+//   - After TransferLeader, for as long as this member leads. The target of the transfer campaigns
+//     without asking for log positions, and may still do so when the transfer seems to have failed.
+//   - In a term below this member's own fence, because the fence also applies to this member.
 //   - After a membership change was proposed or applied here, until an entry of this term that
 //     was proposed later is committed. Only then does a majority know how many
 //     positions an election has to compare.
@@ -101,7 +102,7 @@ func (n *Node) membersUncertain() bool {
 }
 
 // Match returns the highest index that is on the disks of at least count voters, as far as this
-// leader knows. It returns 0 on other members, or if there are fewer than "count" voters.
+// leader knows. It returns 0 if this member does not lead, or if the group has too few voters.
 func (n *Node) Match(count int) uint64 {
 	if n.err != nil || n.role != Leader || count < 1 {
 		return 0
@@ -115,8 +116,9 @@ func (n *Node) Match(count int) uint64 {
 	return n.matches[len(n.matches)-count]
 }
 
-// collectMatch collects a voter's match index. For this member it uses the durable index, because
-// raft counts a new leader's whole log as matched, even if the votes arrived before its own fsync.
+// collectMatch collects a voter's match index. For this member it uses the durable index instead,
+// because raft counts a new leader's whole log as matched, even if the leader won the election before
+// its own fsync finished.
 func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progress) {
 	if kind != raft.ProgressTypePeer {
 		return
@@ -135,7 +137,7 @@ func (n *Node) durable() uint64 {
 	return n.storage.terms.last
 }
 
-// contact is when a member last answered, in ticks, and in which term.
+// contact records the tick and the term of a member's last answer.
 type contact struct {
 	tick, term uint64
 	down       bool // PeerDown was called after that answer
@@ -186,8 +188,8 @@ func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable)
 // lease may have been deposed without knowing it.
 func (n *Node) HoldsLease() bool { return n.majority((*Node).isInLease) }
 
-// majority reports whether the predicate "holds" is true for a majority of the voters. During a
-// membership change it needs a majority of both the old and the new voters.
+// majority reports whether the predicate is true for a majority of the voters. During a membership
+// change it must be true for a majority of the old voters and for a majority of the new voters.
 func (n *Node) majority(holds func(n *Node, id uint64) bool) bool {
 	for _, voters := range [2][]uint64{n.storage.members.Voters, n.storage.members.VotersOutgoing} {
 		count := 0

@@ -32,7 +32,7 @@ func (n *Node) repeatReadIndex() {
 
 // ReadConfirmed returns the highest number of a confirmed ReadIndex request: this member is known to
 // have led when that request was made. Everything that any leader had committed by then is applied
-// on this member. A request from before this leadership may never be confirmed.
+// on this member. A request made before this member last became leader may never be confirmed.
 func (n *Node) ReadConfirmed() uint64 {
 	for len(n.readStates) > 0 && n.readStates[0].Index <= n.applied.Index {
 		n.readConfirmed = max(n.readConfirmed, binary.BigEndian.Uint64(n.readStates[0].RequestCtx))

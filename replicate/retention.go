@@ -38,17 +38,17 @@ func (n *Node) RetainFrom() uint64 {
 	return keep
 }
 
-// sizeStep is the distance in bytes between two samples that the type "sizes" takes.
+// sizeStep is the distance in bytes between two samples of a log's size.
 const sizeStep = 64 << 10
 
 // sizes estimates how many bytes of a log follow an index, to the precision of sizeStep
 // or one entry, whichever is larger. Entries written before the Node started count as 0 bytes.
 type sizes struct {
-	samples []sizeSample // both fields ascend
+	samples []sizeSample // sorted by index, and so also by total
 	total   uint64
 }
 
-// sizeSample is how many bytes the log had up to an index, that entry included.
+// sizeSample holds the log's size in bytes, up to and including the entry at an index.
 type sizeSample struct{ index, total uint64 }
 
 // append adds the entry at index, replacing any entries from that index on.
@@ -63,8 +63,8 @@ func (s *sizes) append(index uint64, size int) {
 	}
 }
 
-// back returns the lowest sampled index that is followed by at most "size" bytes. It returns 0 if the
-// whole log has at most that many bytes.
+// back returns the lowest sampled index that is followed by at most the given number of bytes. It
+// returns 0 if the whole log has at most that many bytes.
 func (s *sizes) back(size uint64) uint64 {
 	if s.total <= size || len(s.samples) == 0 {
 		return 0

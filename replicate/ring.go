@@ -13,17 +13,17 @@ const entryOverhead = 160
 // leastSlots is the minimum number of slots in a ring.
 const leastSlots = 64
 
-// Ring holds a group's newest entries, so that applying and delivering them reads no
-// disk. A Budget bounds the Ring's bytes, and the Ring drops the oldest entry first. The newest entry
-// is about to be applied, so it stays until the next one comes, whatever its size. Only the
-// owner's loop changes the Ring; Get may be called from any goroutine and takes no lock.
+// Ring holds a group's newest entries, so that they can be applied and delivered without disk reads.
+// A Budget bounds the Ring's bytes, and the Ring drops the oldest entry first. The newest entry is
+// about to be applied, so the Ring keeps it, however large it is, until the next entry arrives. Only
+// the owner's loop changes the Ring; Get may be called from any goroutine and takes no lock.
 type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// The callback "grown" is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set
-	// while the ring stays that large. The next call of forget may evict the entries below the index
-	// "old". appendedBytes is the number of bytes appended since the last call of forget.
+	// Ring.grown is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set while the
+	// ring stays that large. The next call of forget may evict the entries whose index is below
+	// Ring.old. appendedBytes is the number of bytes appended since the last call of forget.
 	grown         func()
 	aboveIdle     bool
 	old           uint64
@@ -34,8 +34,8 @@ type Ring struct {
 	// was never committed, so no reader asks for it.
 	slots atomic.Pointer[[]atomic.Pointer[raftpb.Entry]]
 
-	// The ring holds all entries of [first, next). Only the owner's loop uses these
-	// fields. Invariant: next - first <= len(slots), a power of two.
+	// The ring holds all entries of [first, next). Only the owner's loop uses these fields.
+	// Invariant: next - first <= len(slots), and len(slots) is a power of two.
 	first, next uint64
 }
 
@@ -98,9 +98,9 @@ func (r *Ring) put(e *raftpb.Entry) {
 	}
 }
 
-// forget evicts old entries up to the index "applied", until only Budget.idleBytes bytes remain. It
-// evicts nothing if the group is busy. All current entries count as old at the next call. forget
-// reports whether the ring is still larger than Budget.idleBytes.
+// forget evicts old entries that have been applied, until only Budget.idleBytes bytes remain. An
+// entry is old if it was already in the ring at the previous call. forget evicts nothing if the group
+// is busy. It reports whether the ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
 	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {

@@ -116,7 +116,7 @@ func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, e
 	case err != nil:
 		return nil, fmt.Errorf("read entries from %d on: %w", lo, err)
 	case len(read) == 0:
-		return nil, fmt.Errorf("the log returned no entry at %d", lo)
+		return nil, fmt.Errorf("the log returned no entry at index %d", lo)
 	}
 	entries := make([]*raftpb.Entry, 0, len(read))
 	for _, e := range read {

@@ -12,14 +12,13 @@ import (
 // has one run per leader, so this takes a few machine words instead of eight bytes per entry. Terms never
 // decrease along a log.
 type terms struct {
-	// runs[i] is the first entry of a run. A run ends just before the next run, or at the index
-	// "last". Invariant: runs is never empty; Index and Term both ascend; runs[0].Index is the floor.
+	// runs[i] is the first entry of a run. A run ends just before the next run, or at terms.last.
+	// Invariant: runs is never empty; Index and Term both ascend; runs[0].Index is the floor.
 	runs []entry.Position
 	last uint64
 }
 
-// readTerms finds the runs of a log by bisection. It calls the function "term"
-// O(runs × log(entries)) times.
+// readTerms finds the runs of a log by bisection. It calls the callback O(runs × log(entries)) times.
 func readTerms(floor, last entry.Position, term func(index uint64) (uint64, error)) (terms, error) {
 	t := terms{runs: []entry.Position{floor}, last: last.Index}
 	for at := floor; at.Term < last.Term; t.runs = append(t.runs, at) {

@@ -90,8 +90,8 @@ func (q *writeQueue) oldest() uint64 {
 	return q.queue[q.head].number
 }
 
-// first returns the lowest index at which a write in the queue has an entry, 0 for none.
-// O(writes in the queue), which are few.
+// first returns the lowest entry index among the queued writes, or 0 if they have no entries. It
+// scans the whole queue, which is short.
 func (q *writeQueue) first() uint64 {
 	first := uint64(0)
 	for i := range q.queue[q.head:] {
