@@ -9,7 +9,7 @@ import (
 
 // Adopt returns the ops that make another group take over queues. It also returns the queues that
 // this group doesn't have. The last argument is the queues' number in the other group: see
-// queue.AppendAdopt.
+// queue.Machine.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
 	ops, missing = m.adoption()
