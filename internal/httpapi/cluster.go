@@ -14,7 +14,7 @@ type Cluster struct {
 	Groups     []ClusterGroup `json:"groups"`
 	Promotions []Promotion    `json:"promotions"` // newest first
 
-	// Copies is how many brokers should have each queue group. Releases before 0.3.0 leave it out.
+	// Copies is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
 	Copies int `json:"copies,omitempty"`
 	// RebalancesLeft counts the queue group copies that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
@@ -43,15 +43,15 @@ type Broker struct {
 	// removed. Both are absent at format level 0.
 	Number uint64 `json:"number,omitempty"`
 	State  string `json:"state,omitempty"`
-	// Leaves is set if the broker will be removed once it is drained.
+	// The Leaves flag is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
 	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is the count after
-	// all copies have moved. Leads counts the groups that it leads, including the topology.
+	// all copies have moved. Leads counts the groups that the broker leads, including the topology.
 	Copies      int `json:"copies"`
 	CopiesAhead int `json:"copies_ahead"`
 	Leads       int `json:"leads"`
-	// MayStop is set if stopping the broker causes no interruption. It leads no group, and each of
-	// its groups has a majority of other members that are caught up and not drained.
+	// MayStop is set if stopping the broker causes no interruption: the broker leads no group, and in
+	// each of its groups a majority of the members are other brokers that are caught up and not drained.
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
@@ -75,7 +75,7 @@ type ClusterGroup struct {
 	Lag       uint64     `json:"lag"`
 	Mirrors   []Mirror   `json:"mirrors"` // empty if another broker leads the group
 	Rebalance *Rebalance `json:"moves,omitempty"`
-	// Fixed says that an operator has chosen the members.
+	// Fixed is set if an operator has chosen the members.
 	Fixed bool `json:"fixed,omitempty"`
 
 	Floor   uint64        `json:"-"` // the index up to which entries are no longer kept

@@ -7,8 +7,8 @@ type Imported struct {
 	Made int `json:"made"`
 	Kept int `json:"kept"`
 	// Passed lists the skipped objects, each with its reason. An object is skipped if it exists with
-	// other settings, or if the broker creates it itself.
+	// other settings, or if it is one that the broker creates on its own.
 	Passed []string `json:"passed_over"`
-	// Warnings concern objects that were imported.
+	// Warnings are about objects that were imported, not about skipped ones.
 	Warnings []string `json:"warnings"`
 }

@@ -1,6 +1,6 @@
 // Package httpapi defines the objects and errors of the HTTP API. The part of the broker that owns
-// an object fills in its struct. The HTTP server adds rates and derived fields, and converts AMQP
-// tables for JSON. The command line decodes the same struct. Fields tagged `json:"-"` are inputs for
+// an object fills in the object's struct. The HTTP server adds rates and derived fields, and converts
+// AMQP tables for JSON. The CLI decodes the same struct. Fields tagged `json:"-"` are inputs for
 // rates, health checks and metrics, and never leave the broker.
 //
 // The objects use RabbitMQ's field names and order, so that RabbitMQ's tools work with MirrorMQ and

@@ -45,7 +45,7 @@ type Binding struct {
 	RoutingKey      string         `json:"routing_key"`
 	Arguments       map[string]any `json:"arguments"`
 	PropertiesKey   string         `json:"properties_key"`
-	// EncodedArguments orders bindings that differ only in their arguments.
+	// EncodedArguments is the sort key for bindings that differ only in their arguments.
 	EncodedArguments string `json:"-"`
 }
 

@@ -33,7 +33,8 @@ type Node struct {
 	CertificateEnds time.Time  `json:"-"` // the earliest expiry of the listeners' certificates; zero without TLS
 }
 
-// NodeBasics holds fields that tools require in a node. They are the same for every broker.
+// NodeBasics holds fields that RabbitMQ's tools require in a node. Their values are the same for
+// every broker.
 type NodeBasics struct {
 	RatesMode    string   `json:"rates_mode"`
 	Plugins      []string `json:"enabled_plugins"`

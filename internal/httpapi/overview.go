@@ -74,7 +74,7 @@ func (c *ChurnRates) counters() [7]struct {
 	}
 }
 
-// Totals returns the overview's counters of messages and of churn, always in the same order.
+// Totals returns the overview's message counters and ChurnRates counters, always in the same order.
 func (o *Overview) Totals() (totals []*uint64) {
 	for _, n := range o.MessageStats.named() {
 		totals = append(totals, &n.counter.Total)

@@ -8,7 +8,7 @@ import (
 )
 
 // Queue is a queue with its counts. A broker lists all queues whenever it samples rates, so the
-// struct must stay small. The large fields that only responses need are therefore pointers.
+// struct must stay small. Large fields are therefore pointers if only HTTP responses need them.
 type Queue struct {
 	Name       string         `json:"name"`
 	Vhost      string         `json:"vhost"`
@@ -57,7 +57,7 @@ type Queue struct {
 	// Oldest is the arrival time of the oldest message. It is zero if the queue is empty or the time
 	// is unknown.
 	Oldest time.Time `json:"-"`
-	// Stale is set if the leader did not answer: the Counters are the last known ones.
+	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`
 	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
 	Epoch uint64 `json:"-"`

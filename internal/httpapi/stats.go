@@ -54,8 +54,8 @@ func (d *Details) Add(other *Details) {
 	}
 }
 
-// MessageStats is a message_stats object: counters of messages. Each is written
-// as NAME and NAME_details.
+// MessageStats is a message_stats object, which holds counters of messages. Each counter is written
+// as two JSON fields, NAME and NAME_details.
 type MessageStats struct {
 	Ack, Confirm, Deliver, DeliverGet, DeliverNoAck, DropUnroutable Counter
 	Get, GetEmpty, GetNoAck, Publish, Redeliver, ReturnUnroutable   Counter

@@ -69,7 +69,7 @@ type Permission struct {
 	Read      string `json:"read"`
 }
 
-// Vhost is a virtual host with the messages in its queues.
+// Vhost is a virtual host, with the counts of the messages in its queues.
 type Vhost struct {
 	Name            string            `json:"name"`
 	Description     string            `json:"description"`

@@ -28,7 +28,7 @@ func (b *block) has(id entry.MessageID) bool {
 	return at < len(b.ranges) && b.ranges[at].First <= id
 }
 
-// appendCommon appends the ids of r that the block has.
+// appendCommon appends the ids that are both in r and in the block.
 func (b *block) appendCommon(to []entry.Range, r entry.Range) []entry.Range {
 	for at := b.search(r.First); at < len(b.ranges) && b.ranges[at].First <= r.Last; at++ {
 		have := b.ranges[at]

@@ -19,9 +19,9 @@ const maxBlock = 128
 // in O(log ranges) and shifts at most maxBlock ranges. Adding or removing a block shifts the list of
 // blocks.
 //
-// As long as ids are added and removed in order, a set stays a single block of any size. It does not
-// use bitmaps: they would need memory for each id of a long range, and the ids of different
-// priorities lie far apart.
+// As long as ids are added and removed in order, a set stays a single block of any size. Set does
+// not use bitmaps: they would need memory for each id of a long range, and messages of different
+// priorities have ids that lie far apart.
 type Set struct {
 	// Invariants: the blocks are in ascending order, and no block in s.earlier is empty.
 	earlier []block
@@ -88,7 +88,7 @@ func (s *Set) AddWhole(r entry.Range) { s.last.ranges = append(s.last.ranges, r)
 
 // Remove removes the ids of r from the set. It ignores absent ids.
 func (s *Set) Remove(r entry.Range) {
-	if b := &s.last; len(s.earlier) == 0 && !b.empty() && r.First <= b.start() { // In order.
+	if b := &s.last; len(s.earlier) == 0 && !b.empty() && r.First <= b.start() { // Removal from the front.
 		switch first := &b.ranges[b.head]; {
 		case r.Last < first.Last:
 			first.First = max(first.First, r.Last+1)

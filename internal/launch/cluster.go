@@ -15,8 +15,8 @@ type Cluster struct {
 }
 
 // StartCluster starts n brokers as one cluster, and returns once all of them serve clients. Each
-// gets its own directory (b1, b2, …) below c.Dir. c's ports must be zero. If n is 1, it behaves
-// like Start.
+// broker gets its own directory (b1, b2, …) below c.Dir. The ports in c must be zero. If n is 1,
+// StartCluster behaves like Start.
 func StartCluster(ctx context.Context, program Program, c Config, n int) (*Cluster, error) {
 	if n == 1 {
 		b, err := Start(ctx, program, c)

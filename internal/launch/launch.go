@@ -73,8 +73,8 @@ type Config struct {
 	Plugins []string
 	// Args are added to the broker's command line.
 	Args []string
-	// The field "name" is the broker's name in its cluster. "members" lists all brokers including this
-	// one, and is empty for a standalone broker. "secret" is the secret that the brokers share.
+	// The next three fields are the broker's name in its cluster, the list of all brokers including
+	// this one (empty for a standalone broker), and the secret that the brokers share.
 	name    string
 	members []member
 	secret  string
@@ -253,8 +253,8 @@ func (b *Broker) Stop(ctx context.Context) error {
 	}
 }
 
-// ended reports whether the process has exited. Its pid may then be reused, and must not be
-// signalled.
+// ended reports whether the process has exited. After the exit its pid may be reused, so the caller
+// must not send a signal to that pid.
 func (b *Broker) ended() bool {
 	select {
 	case <-b.done:

@@ -132,8 +132,8 @@ func greeted(ctx context.Context, port int) error {
 	return nil
 }
 
-// formed waits until the first node sees all nodes online. The other nodes join the first node when
-// they first start; StartCluster makes sure that the first node is running by then.
+// The formed method waits until the first node sees all nodes online. The other nodes join that node
+// at their initial start; StartCluster makes sure that the first node is running by then.
 func (RabbitMQ) formed(ctx context.Context, all []Config) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, "rabbitmqctl"), "-q", "await_online_nodes", strconv.Itoa(len(all)))
 	cmd.Env = append(os.Environ(), rabbitEnvironment(all[0])...)

@@ -22,15 +22,15 @@ const fileName = "local-access.json"
 // Access holds the address and credentials of a local broker.
 type Access struct {
 	Broker string `json:"broker"` // its name
-	PID    int    `json:"pid"`    // its process id; 0 for release 0.2.0
+	PID    int    `json:"pid"`    // its process id; 0 if version 0.2.0 wrote the file
 	API    string `json:"api"`    // its URL; "" if it serves no plain HTTP
 	Token  string `json:"token"`
 	// Key is the secret with which the broker proves its identity. The key is never sent. Files from
-	// release 0.2.0 have no key.
+	// version 0.2.0 have no key.
 	Key string `json:"key"`
 }
 
-// New returns an Access with a new token and key. The argument "http" is the address of the HTTP
+// New returns an Access with a new token and key. The second argument is the address of the HTTP
 // listener, or nil.
 func New(broker string, http net.Addr) *Access {
 	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}

@@ -24,7 +24,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 // file is one static file of the page.
 type file struct {
 	kind          string
-	plain, packed []byte // packed is compressed with gzip
+	plain, packed []byte // the content, uncompressed and compressed with gzip
 	tag           string
 }
 

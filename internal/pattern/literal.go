@@ -18,7 +18,7 @@ func (m *Matcher) Literal() string {
 	return literal(parsed)
 }
 
-// literal returns the longest literal that is a required part of e.
+// literal returns the longest literal text that every match of e must contain.
 func literal(e *syntax.Regexp) (longest string) {
 	switch {
 	case e.Op == syntax.OpLiteral && e.Flags&syntax.FoldCase == 0:

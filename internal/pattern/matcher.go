@@ -11,15 +11,15 @@ import (
 //
 // RE2 has no lookaheads. Engines that have them can take unbounded time, so brokers might reach
 // different results. Matcher therefore splits off the lookaheads at the start of each alternative,
-// and matches them as separate expressions at the same position. It rejects backreferences, and
-// lookaheads in any other place.
+// and matches them as separate expressions at the same position. It does not support
+// backreferences, or lookaheads in any other place: NewMatcher returns an error for them.
 type Matcher struct{ alternatives []alternative }
 
-// An alternative matches at a position if the expression "rest" and all positive lookaheads match
+// An alternative matches at a position if its main expression and all positive lookaheads match
 // there, and no negative lookahead does.
 type alternative struct {
-	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where "rest" begins
-	rest     *regexp.Regexp   // the expression after the lookaheads; anchored if there are any
+	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where the main expression begins
+	rest     *regexp.Regexp   // the main expression, which follows the lookaheads; anchored if there are any
 	anywhere bool             // the match may begin at any position of the name
 }
 

@@ -28,7 +28,7 @@ func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	return regexp.Compile(text)
 }
 
-// steps counts an expression's steps. The result is at most 1 more than the argument "enough".
+// steps counts an expression's steps. The result is capped at the second argument plus 1.
 func steps(e *syntax.Regexp, enough int) int {
 	n := len(e.Rune)
 	if e.Op == syntax.OpCharClass {

@@ -21,11 +21,11 @@ const Threshold = 300 * time.Millisecond
 type Detector struct {
 	now    func() time.Time
 	began  time.Time
-	seen   atomic.Int64  // when the process was last seen to run, as time since began
+	seen   atomic.Int64  // when the process was last seen to run, as the time since New was called
 	epoch  atomic.Uint32 // number of pauses
 	off    atomic.Bool   // see Suspend
 	paused chan struct{} // signalled after each pause
-	mu     sync.Mutex    // held to count a pause
+	mu     sync.Mutex    // held while a pause is being counted
 }
 
 func New(now func() time.Time) *Detector {
@@ -60,8 +60,8 @@ func (d *Detector) count(now int64) {
 	d.seen.Store(now)
 }
 
-// Assume counts a pause that the clock may not show. The clock stops while a KVM virtual machine is
-// paused, and while a computer is suspended.
+// Assume counts a pause that the clock may not show. Such pauses exist because the clock stops while
+// a KVM virtual machine is paused, and while a computer is suspended.
 func (d *Detector) Assume() {
 	d.epoch.Add(1)
 	select {

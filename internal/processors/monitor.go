@@ -8,7 +8,7 @@ import (
 // monitor is the GODEBUG setting that keeps Go's monitor thread (sysmon) out of deep sleep. Its
 // value is an interval in ms. As a side effect, Go prints a SCHED line to standard error at that
 // interval, and also at startup if the machine's uptime exceeds the interval. To avoid these lines,
-// the value is the maximum, 24 days.
+// the interval is set to its maximum, 24 days.
 const monitor = "schedtrace=2147483647"
 
 // CalmMonitor re-executes this program, with the same pid and arguments, so that Go's monitor

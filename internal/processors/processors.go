@@ -8,8 +8,9 @@
 //
 // Low CPU use can mean that the program is idle, or that a busy machine gives it little CPU time. In
 // the second case the program must keep all processors: with one processor, all its goroutines stall
-// whenever the kernel makes that one thread wait. The run-queue delay distinguishes the two cases.
-// Only Linux reports this delay, so on other systems the program keeps all processors.
+// whenever the kernel makes that one thread wait. The run-queue delay (the time that threads wait for
+// a CPU) distinguishes the two cases. Only Linux reports this delay, so on other systems the program
+// keeps all processors.
 package processors
 
 import (
@@ -31,7 +32,7 @@ const (
 	highLoad, lowLoad = 0.75, 0.6
 	// quietPeriods is the number of consecutive periods of low load before switching to one processor.
 	quietPeriods = 10
-	// While the load is below the threshold "idle", the sampling interval is idlePeriod.
+	// Below the following load, the program counts as idle and the sampling interval is idlePeriod.
 	idle       = 0.05
 	idlePeriod = 5 * period
 )

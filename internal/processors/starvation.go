@@ -14,8 +14,8 @@ const (
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
 	// A process is starved if its threads' total run-queue delay exceeds both starvedShare × the
-	// elapsed time and starvedRatio × their run time. The ratio excludes brokers and clients that
-	// merely share a small machine: they wait about as long as they run.
+	// elapsed time and starvedRatio × their run time. The second condition keeps brokers and clients
+	// that merely share a small machine from counting as starved: they wait about as long as they run.
 	starvedShare = 0.25
 	starvedRatio = 4
 	// starvedFor is how long a process keeps counting as starved after a sample that shows starvation.
@@ -52,13 +52,13 @@ type Starvation struct {
 	threads   string // the directory for readSchedule
 	last      schedule
 	sampledAt time.Time
-	until     time.Time // the process counts as starved until then
+	until     time.Time // the process counts as starved until this time
 }
 
 // NewStarvation returns a Starvation that watches this process. It is not safe for concurrent use.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. The argument "late" is how overdue this call is.
+// Look reports whether the process counts as starved. The second argument is how overdue this call is.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)

@@ -17,8 +17,8 @@ func New(interval time.Duration) Timer {
 // Next resets the timer to fire at the next multiple of interval.
 func (t Timer) Next(interval time.Duration) { t.Reset(until(time.Now(), interval)) }
 
-// Within shortens a wait so that it ends at a multiple of the constant "granularity". This lets nearby
-// deadlines share a wake-up. The result is never less than half of the given wait.
+// Within shortens a wait so that it ends at a multiple of a fixed step (see granularity). This lets
+// nearby deadlines share a wake-up. The result is never less than half of the given wait.
 func Within(wait time.Duration) time.Duration { return within(time.Now(), wait) }
 
 func within(now time.Time, wait time.Duration) time.Duration {
@@ -29,8 +29,8 @@ func within(now time.Time, wait time.Duration) time.Duration {
 // no noticeable burst of work.
 const granularity = 250 * time.Millisecond
 
-// The function "until" returns the time from now to the next multiple of interval. It skips a multiple
-// that is almost due, assuming that the timer has just fired for that multiple.
+// This helper returns the time from now to the next multiple of interval. It skips a multiple that is
+// almost due, assuming that the timer has just fired for that multiple.
 func until(now time.Time, interval time.Duration) time.Duration {
 	wait := interval - time.Duration(now.UnixNano()%int64(interval))
 	if wait < interval/8 {

@@ -103,8 +103,8 @@ func (r *reader) Read(b []byte) (int, error) {
 }
 
 // utf16Order detects UTF-16 by its byte-order mark, or by the zero bytes in two leading Latin
-// characters. UTF-8 text begins with neither. The function peeks at as few bytes as possible, because
-// further input may be slow to arrive.
+// characters. UTF-8 text begins with neither that mark nor zero bytes. The function peeks at as few
+// bytes as possible, because further input may be slow to arrive.
 func utf16Order(r *bufio.Reader) (order unicode.Endianness, is bool) {
 	// Ignore errors: the next Read reports them.
 	head, _ := r.Peek(1)

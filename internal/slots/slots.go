@@ -6,8 +6,9 @@
 // batches larger.
 //
 // With 2,000 clients overloading three brokers on one core, slots raise throughput by half. They also
-// keep the leaders stable, which otherwise change every second. Slots can't help if the operating
-// system gives a broker no CPU for a second. The other brokers then rightly treat it as stopped.
+// keep leadership stable: without slots, the leaders change every second. Slots can't help if the
+// operating system gives a broker no CPU for a second. The other brokers then rightly treat that
+// broker as stopped.
 //
 // A goroutine must not block while it holds a slot. It releases the slot before it waits for a
 // socket, a long-held lock, or another goroutine.

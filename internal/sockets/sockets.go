@@ -2,8 +2,8 @@
 // descriptors left for its log and for other brokers.
 //
 // Silent clients must not keep others out. A socket is a newcomer until its owner calls Keep. At
-// the limit, the oldest newcomer is closed to make room for a new socket. If no newcomer is old
-// enough, the oldest socket whose client has left is closed.
+// the limit, the oldest newcomer is closed to make room for a new socket. If no newcomer has reached
+// the age newcomerTime, the oldest socket whose client has left is closed.
 package sockets
 
 import (
@@ -92,8 +92,8 @@ func (l *Limit) keep(socket net.Conn) {
 	}
 }
 
-// Abandon records that the client of a kept socket has left. If Add later needs the socket's place, it
-// calls the function "evict", which must close the socket and must not block.
+// Abandon records that the client of a socket has left, after Keep was called for that socket. If Add
+// later needs the socket's place, Add calls the callback, which must close the socket and must not block.
 func (l *Limit) Abandon(socket net.Conn, evict func()) {
 	if l == nil {
 		return

@@ -6,8 +6,8 @@
 //	smoke        five client libraries of other languages        make smoke
 //	crashtest    one broker, killed under load                   make crash
 //	storagetest  one broker, whose disk fills up and recovers    make storage
-//	testcluster  three brokers with faults; its clusters are     make faults, chaos,
-//	             also used by client's tests                      standstill, catchup, starved
+//	testcluster  three brokers with faults; package client       make faults, chaos,
+//	             also uses these clusters in its tests           standstill, catchup, starved
 //	limits       overload of a broker that has little memory     make limits
 //	hosts        brokers in network namespaces of their own,     make hosts
 //	             with single links cut, or as pods

@@ -59,7 +59,7 @@ func (o putFirstUser) apply(s *State, fx *Effects) OpResult {
 	for vhost := range s.vhosts {
 		s.users[o.user.Name].permissions[vhost] = everything(o.user.Name, vhost)
 	}
-	// Delete the user "guest". If it stayed, any local client could still log in as an administrator.
+	// Delete the default user, guest. If it stayed, any local client could still log in as an administrator.
 	if o.user.Manages() && s.VerifyPassword(Guest, guestPassword) {
 		return deleteUser{Guest}.apply(s, fx)
 	}

@@ -11,8 +11,8 @@ import (
 
 func sortedKeys(t amqp.Table) []string { return slices.Sorted(maps.Keys(t)) }
 
-// argumentRule validates one queue argument. Its function "check" returns the Erlang term at the
-// end of RabbitMQ's error text, or "" if the argument is valid.
+// argumentRule validates one queue argument. Its check function returns "" if the argument is valid,
+// and otherwise the Erlang term with which RabbitMQ's error text ends.
 type argumentRule struct {
 	name            string
 	classic, quorum bool // the queue types that support the argument
@@ -251,8 +251,8 @@ func checkDeadLetterKey(v any, arguments amqp.Table) string {
 	return ""
 }
 
-// oneOf returns a check that accepts only the allowed strings. For any other string the check
-// returns the Erlang term "term". A term in double quotes must contain a %s for the rejected value.
+// oneOf returns a check that accepts only the allowed strings. For any other string, the check returns
+// the given Erlang term. A term in double quotes must contain a %s for the rejected value.
 func oneOf(term string, allowed ...string) func(any, amqp.Table) string {
 	return func(v any, _ amqp.Table) string {
 		s, ok := v.(string)
@@ -277,8 +277,8 @@ func checkAckQuorum(v any, _ amqp.Table) string {
 }
 
 // AckQuorum parses an x-ack-quorum argument or header: "leader", "majority", "all", or a positive
-// number of copies as an integer or a string. It returns the three words unchanged, and numbers in
-// decimal.
+// number of copies as an integer or a string. It returns any of the three words unchanged, and a
+// number as a decimal string.
 func AckQuorum(v any) (string, bool) {
 	if s, ok := v.(string); ok {
 		switch s {

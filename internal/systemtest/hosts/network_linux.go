@@ -30,7 +30,7 @@ type host struct {
 	namespace     *os.File
 }
 
-// NewNetwork creates n hosts. REQUIRES: the function "enclose" started this process.
+// NewNetwork creates n hosts. REQUIRES: this process runs in private namespaces (see enclose).
 func NewNetwork(n int) (*Network, error) {
 	network := &Network{lost: make(map[direction]int)}
 	if err := run("ip link add hosts type bridge", "ip link set hosts up"); err != nil {
@@ -66,7 +66,8 @@ func (n *Network) Close() error {
 		if h.namespace != nil {
 			h.namespace.Close()
 		}
-		// The kernel frees a namespace lazily, and the link's name would stay taken until then.
+		// Delete the link explicitly: the kernel frees a namespace lazily, and the link's name would stay
+		// taken until then.
 		errs = append(errs, run("ip link delete to-"+h.name), run("ip netns delete "+h.name))
 	}
 	return errors.Join(errs...)
@@ -132,7 +133,7 @@ func run(commands ...string) error {
 	return nil
 }
 
-// The function "missing" returns a prerequisite of NewNetwork that this process lacks, or "".
+// This helper returns a prerequisite of NewNetwork that this process lacks, or "".
 func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
@@ -163,8 +164,8 @@ func enclose(arguments ...string) int {
 	return command.ProcessState.ExitCode()
 }
 
-// prepare gives `ip netns` a private directory for the names of namespaces. REQUIRES: the function
-// "enclose" started this process.
+// prepare gives `ip netns` a private directory for the names of namespaces. REQUIRES: this process
+// runs in private namespaces (see enclose).
 func prepare() error {
 	return errors.Join(syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""), run("ip link set lo up"))
 }

@@ -67,7 +67,7 @@ type variable struct {
 	} `yaml:"valueFrom"`
 }
 
-// Read returns the pods of the StatefulSet in a file. The map "secrets" is keyed by NAME/KEY.
+// Read returns the pods of the StatefulSet in a file. The map of secrets is keyed by NAME/KEY.
 func Read(path, namespace string, secrets map[string]string) ([]Pod, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -36,7 +36,7 @@ type Broker struct {
 	user     string
 	password string
 	timeline *Timeline
-	// The function "unexpected" is called if the process exits unexpectedly.
+	// This callback is called if the process exits unexpectedly.
 	unexpected func(*Broker, error)
 
 	mu struct {
@@ -49,7 +49,7 @@ type Broker struct {
 // process is one run of a broker.
 type process struct {
 	command  *exec.Cmd
-	done     chan struct{} // closed when it has been reaped
+	done     chan struct{} // closed when the process has been reaped
 	expected chan struct{} // closed before an intended exit
 	once     sync.Once
 	paused   bool // Guarded by the broker's mu.
@@ -112,7 +112,7 @@ func (b *Broker) alive() *process {
 	return nil
 }
 
-// answers reports whether the process runs and is not paused.
+// The answers method reports whether the process is running and is not paused.
 func (b *Broker) answers() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -206,8 +206,8 @@ func (b *Broker) pause(paused bool) error {
 	return p.command.Process.Signal(resumeSignal)
 }
 
-// get sends a GET to the broker's HTTP API. If the function "into" is not nil, get passes the
-// response body to it.
+// get sends a GET to the broker's HTTP API. If the callback is not nil, get passes the response body
+// to the callback.
 func (b *Broker) get(ctx context.Context, path string, into func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

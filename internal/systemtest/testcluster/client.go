@@ -32,7 +32,7 @@ type client struct {
 	queue  string
 	meter  *meter
 	random *rand.Rand
-	// "refused" is the most recent reason why the queue could not be declared.
+	// This field holds the most recent reason why the queue could not be declared.
 	refused string
 }
 
@@ -83,7 +83,7 @@ type publisher struct {
 	client
 	number int
 	rate   int // messages a second
-	// Closing the channel "quiet" stops the publishing. The publisher then only waits for confirms.
+	// Closing this channel stops the publishing. The publisher then only waits for confirms.
 	quiet <-chan struct{}
 }
 

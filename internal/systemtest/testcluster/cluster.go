@@ -169,7 +169,7 @@ func (c *Cluster) Join() (*Broker, error) {
 }
 
 // Remove permanently removes b from the cluster, and waits until b's process has exited. The request
-// goes to the broker "asked". b's clients then have no broker.
+// goes to the broker in the last argument. Afterwards, b's clients have no broker to connect to.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -277,8 +277,8 @@ func (c *Cluster) Resume(b *Broker) error {
 	return b.pause(false)
 }
 
-// Cut sets the modes of the wires between b and all other brokers. The mode "out" applies to bytes
-// that b sends, and the mode "in" applies to bytes that are sent to b.
+// Cut sets the modes of the wires between b and all other brokers. The first mode applies to bytes
+// that b sends, and the second to bytes that are sent to b.
 func (c *Cluster) Cut(b *Broker, out, in Mode) {
 	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
@@ -358,8 +358,8 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 	return q, err
 }
 
-// Leader waits until a queue's group has a leader, and returns it. If several brokers claim to
-// lead, it returns the one with the highest term. It does not ask the brokers listed in "without".
+// Leader waits until a queue's group has a leader, and returns it. If several brokers claim to lead,
+// Leader returns the one with the highest term. It does not ask the brokers given as extra arguments.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

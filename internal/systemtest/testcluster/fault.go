@@ -53,7 +53,7 @@ var (
 	Deaf    = cut("deaf", Passes, Silent)
 )
 
-// Nothing is a fault without effect. It provides the baseline for measuring stalls.
+// The fault named Nothing has no effect. It provides the baseline for measuring stalls.
 var Nothing = Fault{
 	"left alone",
 	func(context.Context, *Cluster, *Broker) error { return nil },
@@ -157,10 +157,10 @@ func cut(name string, out, in Mode) Fault {
 // Outcome describes how a fault affected the clients of the other brokers.
 type Outcome struct {
 	During StandStill
-	// Mending covers the time from the repair until the victim's own clients make progress again.
+	// Mending covers the time from the repair until the failed broker's own clients make progress again.
 	Mending StandStill
-	// LastConfirm is the time from the start of the fault to the last confirm that the victim's own
-	// publisher got.
+	// LastConfirm is the time from the start of the fault to the last confirm that the failed broker's
+	// own publisher got.
 	LastConfirm time.Duration
 }
 

@@ -53,7 +53,7 @@ type flooder struct {
 		sync.Mutex
 		sent, confirmed, nacked uint64
 		pending                 map[uint64]bool // tags that are not confirmed
-		oldest                  uint64          // all lower tags are confirmed or nacked
+		oldest                  uint64          // all tags below this one are confirmed or nacked
 		stopped                 bool
 	}
 	moved sync.Cond

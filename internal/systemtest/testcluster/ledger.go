@@ -65,7 +65,7 @@ const (
 	nacked
 )
 
-// interval is a period in which a broker was unhealthy. The field "until" is 0 until the period ends.
+// interval is a period in which a broker was unhealthy. Its end time is 0 while the period lasts.
 type interval struct{ from, until time.Duration }
 
 // link is one connection of a client to a broker.
@@ -84,12 +84,12 @@ type Ledger struct {
 		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
 		faults  [][]interval // by broker; the last element is for links between healthy brokers
-		// For each broker, "resumed" is the time at which it resumed if its last fault was a pause, else 0.
+		// For each broker: the time at which it resumed if its last fault was a pause, and otherwise 0.
 		resumed  []time.Duration
 		counts   Counts
 		problems []string
-		// "suspected" describes the first few deliveries that Counts.Suspected counts. They are reported
-		// as problems unless handsOver is set.
+		// This list describes the first few deliveries that Counts.Suspected counts. They are reported as
+		// problems unless handsOver is set.
 		suspected []string
 		handsOver bool
 	}
@@ -178,7 +178,7 @@ func (l *Ledger) goesOn(broker int) {
 	l.mu.resumed[broker] = l.timeline.now()
 }
 
-// well reports whether a broker had no fault since the given time. REQUIRES: mu held.
+// The well method reports whether a broker had no fault since the given time. REQUIRES: mu held.
 func (l *Ledger) well(broker int, since time.Duration) bool {
 	faults := l.mu.faults[broker]
 	n := len(faults)
@@ -301,7 +301,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 	r.count = uint8(min(int(r.count)+1, 255))
 }
 
-// again checks a repeated delivery. REQUIRES: mu held.
+// The again method checks a repeated delivery. REQUIRES: mu held.
 func (l *Ledger) again(m message, r *record, to *link, connection int32, redelivered bool) {
 	had, since := l.mu.links[r.to], millis(r.delivered)
 	// A client of a paused broker may receive an old delivery late. So this delivery counts as a

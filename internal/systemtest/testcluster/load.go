@@ -27,7 +27,7 @@ const (
 // broker for each queue.
 type LoadConfig struct {
 	Queue string
-	// Also lists additional queues.
+	// The Also field lists additional queues.
 	Also      []string
 	Arguments amqp.Table
 	Rate      int // messages per second, per publisher
@@ -132,7 +132,7 @@ func probe(ctx context.Context, f *os.File, m *meter) {
 }
 
 // AwaitFlow waits until each client of the given brokers has had a confirm or a delivery after the
-// time "since".
+// given time.
 func (l *Load) AwaitFlow(ctx context.Context, since time.Duration, brokers ...*Broker) error {
 	for {
 		var still string

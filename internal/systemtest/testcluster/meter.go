@@ -8,7 +8,7 @@ import (
 // Gap is the longest time between two events of a client.
 type Gap struct {
 	Length time.Duration
-	From   time.Duration // since the start of the run
+	From   time.Duration // when the gap began, measured from the start of the run
 }
 
 // max returns the longer gap, or g for a tie.
@@ -34,7 +34,7 @@ type meter struct {
 // event records a sign of progress, such as a delivery.
 func (m *meter) event() { m.eventAfter(m.timeline.now()) }
 
-// eventAfter records the response to a request that was sent at the time "asked".
+// eventAfter records the response to a request that was sent at the given time.
 func (m *meter) eventAfter(asked time.Duration) {
 	now := m.timeline.now()
 	m.mu.Lock()

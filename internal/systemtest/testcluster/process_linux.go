@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes makes a broker die with this process, and shields it from the terminal's Ctrl-C.
+// attributes returns process attributes that make a broker die with this process, and that shield the
+// broker from the terminal's Ctrl-C.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -21,7 +21,7 @@ type Timeline struct {
 	}
 }
 
-// newTimeline starts a timeline. If the function "log" is not nil, it is called with each event.
+// newTimeline starts a timeline. If the callback is not nil, it is called with each event.
 func newTimeline(log func(string)) *Timeline {
 	return &Timeline{start: time.Now(), log: log}
 }

@@ -78,7 +78,8 @@ func (w *wire) join(from net.Conn) {
 	both.Wait()
 }
 
-// add registers a connection. If the wire is closed or broken, add resets it and returns false.
+// add registers a connection. If the wire is closed or broken, add resets the connection and returns
+// false.
 func (w *wire) add(c net.Conn) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

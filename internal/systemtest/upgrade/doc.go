@@ -8,7 +8,7 @@
 //
 // The test opens each data set with this version and compares every message, route, user, producer
 // and setting. After a release, extend the scenario (the clients' actions that produce the data) so
-// that it uses the release's new formats. Then write the data sets with the released binary, and
+// that it uses the new formats of that release. Then write the data sets with the released binary, and
 // commit them:
 //
 //	make released BINARY=/path/of/mirrormq RELEASE=5636643

@@ -52,7 +52,7 @@ func (a *Authority) Issue(name string) Certificate {
 	return a.IssueUntil(name, time.Now().Add(time.Hour))
 }
 
-// IssueUntil is like Issue, but the certificate is valid for the two hours before the time "end".
+// IssueUntil is like Issue, but the certificate is valid for the two hours before the given time.
 func (a *Authority) IssueUntil(name string, end time.Time) Certificate {
 	a.t.Helper()
 	return a.issue(name, &x509.Certificate{
