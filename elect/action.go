@@ -5,8 +5,8 @@ type ActionKind uint8
 
 // The actions that an Elector requests.
 const (
-	// Send sends Message to broker To as a datagram on the link that carries beats. It may get
-	// lost.
+	// Send sends Action.Message to the broker Action.To, as a datagram on the link that carries the
+	// leaders' heartbeats (beats). The datagram may get lost.
 	Send ActionKind = iota + 1
 	// ForgetLeader calls raft's ForgetLeader. Without that call, this mirror ignores vote requests.
 	ForgetLeader
@@ -14,10 +14,10 @@ const (
 	// So if raft's term is below Term-1, the group's owner first raises it to Term-1 (replicate's
 	// RaiseTerm). If raft's term is already Term or higher, the owner does nothing.
 	Campaign
-	// TransferLeader calls raft's TransferLeader to broker To.
+	// TransferLeader calls raft's TransferLeader, with the broker Action.To as the new leader.
 	TransferLeader
-	// Fence makes this member refuse leaders of terms below Term, for ever (replicate's
-	// Fence). LocalState.Fence reports the term once the fence is durable.
+	// Fence makes this member permanently refuse leaders whose term is below Action.Term (see Fence in
+	// package replicate). Once that refusal is durable, LocalState.Fence reports the term.
 	Fence
 	// Promoted reports that a member became the leader. The owner adds the action's Promotion to a
 	// History, logs it and counts it.
@@ -35,7 +35,7 @@ func (k ActionKind) String() string {
 }
 
 // Action is a request from an Elector to the group's owner. The owner performs actions in order,
-// before it steps another message into raft.
+// before it passes another message to raft.
 type Action struct {
 	Kind ActionKind
 	// To is the target broker of a Send or TransferLeader.

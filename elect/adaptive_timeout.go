@@ -9,20 +9,20 @@ const (
 	gapMemory = 5 * time.Second
 )
 
-// adaptiveTimeout stretches timeouts when beats come late. On overloaded machines or networks the
-// leader is late, not lost, and an election would only add to the load. The gap between beats is
-// measured over all leaders that this broker has heard.
+// adaptiveTimeout stretches timeouts when the leader's heartbeats (beats) come late. On overloaded
+// machines or networks the leader is late, not lost, and an election would only add to the load.
+// The gap between beats is measured over all leaders that this broker has heard.
 type adaptiveTimeout struct{ longestGap time.Duration }
 
-// observe records the gap between two signs of life. The gap is capped by the argument "most", so
-// that one pause of the leader does not inflate later timeouts too much.
+// observe records the gap between two signs of life. The second argument caps the gap, so that one
+// pause of the leader does not inflate later timeouts too much.
 func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	gap = min(max(gap, 0), most)
 	p.longestGap = max(gap, p.longestGap-time.Duration(float64(p.longestGap)*gap.Seconds()/gapMemory.Seconds()))
 }
 
-// scale stretches another duration of an election round by the same factor as the timeout. When
-// beats are late, the answers in a round are late too.
+// scale stretches d, a wait within an election round, by the factor by which adapt stretches the
+// timeout. When beats are late, the answers in a round are late too.
 func (p *adaptiveTimeout) scale(d, timeout time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(p.adapt(timeout)) / float64(timeout))
 }

@@ -3,7 +3,7 @@ package elect
 import "time"
 
 const (
-	// backoffMemory is how long after the last useless change of leader the count of such changes resets.
+	// The count of useless changes of leader is reset backoffMemory after the last such change.
 	backoffMemory = 30 * time.Second
 	// maxBackoffDoublings bounds how often a wait doubles.
 	maxBackoffDoublings = 4
@@ -16,7 +16,7 @@ const (
 // A change counts as useless unless the backbone later reports the former leader as unreachable.
 type backoff struct {
 	useless int
-	// The field "from" names the leader that the last change replaced, and "at" is the time of that change.
+	// backoff.from is the leader that the last change replaced. backoff.at is the time of that change.
 	from string
 	at   time.Time
 }

@@ -66,6 +66,6 @@ func (e *Elector) balanceCooldown(now time.Time, v *voter) time.Duration {
 }
 
 const (
-	lossMemory           = 32 // after this many cooldowns, it is forgotten that a broker was lost while leading
+	lossMemory           = 32 // how many cooldowns the Elector remembers that a broker was lost while it led
 	maxCooldownDoublings = 4
 )

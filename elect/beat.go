@@ -19,21 +19,21 @@ const BeatInterval = 50 * time.Millisecond
 // does so by reporting the write as younger than it is.
 const DefaultHang = 250 * time.Millisecond
 
-// Beat says that a broker leads a group, and that the group's loop and log make
-// progress.
+// Beat is a leader's heartbeat. It says that a broker leads a group, and that the group's loop and
+// log make progress.
 type Beat struct {
 	Group entry.GroupID
 	Term  uint64
-	// Position is the leader's last entry.
+	// Position is the term and index of the leader's last entry.
 	Position entry.Position
 	// Quiescent says that the group is idle: all members have all entries up to Position, and the
 	// leader's loop does nothing.
 	Quiescent bool
 }
 
-// Beater makes a broker's beats: one small datagram for all groups that the broker
-// leads, the same for every peer. Its methods may be called by several goroutines, as
-// each group's loop reports its own leadership.
+// Beater makes a broker's beats: one small datagram for all groups that the broker leads. Every
+// peer gets the same datagram. Several goroutines may call the methods, because each group's loop
+// reports its own leadership.
 type Beater struct {
 	hang time.Duration
 	mu   struct {
@@ -50,8 +50,8 @@ type ledGroup struct {
 	reportedAt time.Time
 }
 
-// NewBeater returns a Beater. The log counts as hanging when a write waits longer than hang for its
-// fsync; 0 means DefaultHang.
+// NewBeater returns a Beater. The argument is the hang limit: the log counts as hanging when a write
+// waits longer than that for its fsync. 0 means DefaultHang.
 func NewBeater(hang time.Duration) *Beater {
 	if hang <= 0 {
 		hang = DefaultHang
@@ -61,8 +61,8 @@ func NewBeater(hang time.Duration) *Beater {
 
 // Lead records that this broker leads a group. The group's loop calls Lead on every tick. A loop
 // that has not called Lead within the hang limit counts as hanging, and its group is left out of the
-// beats. If Make was not called during that time either, the whole broker was paused, and that time
-// does not count towards the limit.
+// beats. If Make is called late too, the whole broker was paused, and the pause does not count
+// towards the limit.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,7 +108,7 @@ func (b *Beater) find(group entry.GroupID) (at int, found bool) {
 }
 
 // Make appends the datagram to dst. It returns false if there is nothing to send, because this
-// broker leads no group or its log hangs. The argument "oldest" is the start time of the oldest
+// broker leads no group or its log hangs. The second argument is the start time of the oldest
 // unsynced write, or zero if there is none.
 func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	b.mu.Lock()
@@ -145,7 +145,7 @@ func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	return dst, true
 }
 
-// hangs reports whether the write that started at the time "oldest" has waited longer than the limit.
+// hangs reports whether the oldest unsynced write has waited longer than the hang limit.
 func hangs(now, oldest time.Time, hang time.Duration) bool {
 	return !oldest.IsZero() && now.Sub(oldest) > hang
 }

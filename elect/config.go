@@ -19,9 +19,9 @@ type Config struct {
 	// broker must be given the same order. That order also breaks ties between equal log positions. A
 	// learner is not a voter, and only listens.
 	Voters []string
-	// Listeners are brokers that do not vote but are notified of each promotion.
+	// Listeners are brokers that do not vote but are notified of each promotion (change of leader).
 	Listeners []string
-	// Jitter returns a random number in [0, 1). It spreads repeated campaigns.
+	// Jitter returns a random number in [0, 1). It is used to spread repeated campaigns over time.
 	Jitter func() float64
 	// BalanceLimiter paces transfers of leadership to preferred leaders. All electors of a broker
 	// share one; nil turns balancing off.
@@ -43,8 +43,8 @@ type Timing struct {
 	// RouteLossGrace is how long beats are ignored after the route to the leader is lost, because
 	// those beats may already have been in flight. It must exceed BeatInterval. 60 ms by default.
 	RouteLossGrace time.Duration
-	// MinRound is the minimum time from the start of a round to a campaign. A dead leader's last
-	// entries may still arrive and change the positions. 5 ms by default.
+	// MinRound is the minimum time from the start of a round to a campaign. During that time, a dead
+	// leader's last entries may still arrive and change the mirrors' log positions. 5 ms by default.
 	MinRound time.Duration
 	// GatherTimeout is how long a round waits for living peers that do not answer. 50
 	// ms by default.
@@ -52,8 +52,8 @@ type Timing struct {
 	// ResendInterval is how often a mirror in a round sends its position. 50 ms by
 	// default.
 	ResendInterval time.Duration
-	// PositionLifetime is how long a received position or objection stays valid. After that its sender
-	// may be dead. 250 ms by default.
+	// PositionLifetime is how long a received position or objection stays valid. Older ones are
+	// ignored, because their sender may be dead. 250 ms by default.
 	PositionLifetime time.Duration
 	// CampaignInterval is the shortest time between two campaigns of a mirror. Config.Jitter extends
 	// it by up to 100%. 50 ms by default.
@@ -62,11 +62,12 @@ type Timing struct {
 	// an fsync. The candidate campaigns earlier if another candidate splits the votes. 250 ms by
 	// default, doubled after each failed campaign of the round, up to 2 s.
 	VoteTimeout time.Duration
-	// CampaignStagger is the delay between the campaigns of consecutive mirrors in the ranking. 150
-	// ms by default.
+	// CampaignStagger is the delay between the campaigns of two mirrors that follow each other in a
+	// round's ranking of candidates. 150 ms by default.
 	CampaignStagger time.Duration
-	// FenceTimeout is how long a round waits for fenced positions, which come from mirrors that durably
-	// refuse the old leader. They are needed if an ack quorum is below the majority. 5 s by default.
+	// FenceTimeout is how long a round waits for fenced positions. A position is fenced if its mirror
+	// durably refuses the old leader. Fenced positions are needed if an ack quorum is below the
+	// majority. 5 s by default.
 	FenceTimeout time.Duration
 	// DiskHang is how long the oldest write may wait for its fsync before a log counts
 	// as hanging. 250 ms by default.
@@ -80,9 +81,9 @@ type Timing struct {
 	// PreferredUptime is how long the preferred leader must have been alive and caught
 	// up before it is given leadership. 3 s by default.
 	PreferredUptime time.Duration
-	// BalanceCooldown is how long balancing pauses after a promotion. It doubles each time the
-	// preferred broker is lost while leading, and resets after 32 cooldowns without such a loss. 10 s
-	// by default.
+	// BalanceCooldown is how long balancing (the transfer of leadership to preferred leaders) pauses
+	// after a promotion. It doubles each time the preferred broker is lost while leading, and resets
+	// after 32 cooldowns without such a loss. 10 s by default.
 	BalanceCooldown time.Duration
 }
 

@@ -9,7 +9,7 @@
 //
 //	beats of other brokers ──▶ ParseBeats ──▶ Elector.Beat ┐
 //	datagrams of other brokers ▶ ParseMessages ▶ .Receive  │
-//	the backbone's routes ───────────────▶ .PeerUp, .PeerDown ├─▶ Elector (one a group)
+//	the backbone's routes ───────────────▶ .PeerUp, .PeerDown ├─▶ Elector (one per group)
 //	raft's state ──────────────────────────────▶ .SetState │      │
 //	time ──────────────────────────────────────────▶ .Tick ┘      ▼
 //	                                      Actions: Send, ForgetLeader, Campaign,
@@ -18,8 +18,9 @@
 //
 // # A round
 //
-// In a round, the mirrors of a group agree that the leader is lost and compare their positions. The
-// times below are the defaults of Timing. They grow up to threefold while beats arrive late.
+// In a round, the mirrors of a group agree that the leader is lost and compare their log positions.
+// A beat is a leader's heartbeat. The times below are the defaults of Timing. They grow up to
+// threefold while beats arrive late.
 //
 //  1. A mirror opens a round when it has had no beat for 300 ms (LeaderTimeout), or when
 //     the backbone has lost the route to the leader. It makes raft forget the leader and
@@ -52,18 +53,18 @@
 //
 // # A link is cut
 //
-// When the link between two brokers is cut, each misses (cannot reach) the other, though a third
-// broker may reach both. A round then fails, because the third broker still hears the leader. So
-// brokers exchange lists of the peers that they can't reach, and the owner counts how many living
-// brokers miss each broker (LocalState.Missed).
+// When the link between two brokers is cut, each of them "misses" the other, which means that it
+// cannot reach the other. A third broker may still reach both. A round then fails, because the third
+// broker still hears the leader. So brokers exchange lists of the peers that they can't reach, and
+// the owner counts how many living brokers miss each broker (LocalState.Missed).
 //
 // A leader that has been missed for 200 ms (missedTime) transfers leadership to the least missed
-// mirror, if fewer brokers miss that mirror than miss the leader. Balancing transfers leadership
-// back later, but not to a broker that was missed within the cooldown. The cooldown doubles each
-// time, so a flapping link causes fewer and fewer transfers.
+// mirror, if fewer brokers miss that mirror than miss the leader. Balancing later returns leadership
+// to the preferred leader, unless that broker was missed within the last Timing.BalanceCooldown.
+// This cooldown doubles each time, so a flapping link causes fewer and fewer transfers.
 //
-// The alternative was to let the third broker campaign. But that broker knows only its own links: with
-// two links cut, brokers would depose one another in turn.
+// A rejected alternative was to let the third broker campaign. But that broker knows only its own
+// links: with two links cut, brokers would depose one another in turn.
 //
 // # Ack quorums below a majority
 //

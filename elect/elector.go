@@ -28,7 +28,7 @@ type LocalState struct {
 	// Last is the position of raft's last entry, durable or not. Voters compare this position.
 	Last entry.Position
 	// Fence is the term below which this member durably refuses leaders, as requested by the action
-	// Fence. No such leader can append anything after Last.
+	// Fence. A refused leader cannot append anything after the position LocalState.Last.
 	Fence uint64
 	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
@@ -55,13 +55,12 @@ type Mirror struct {
 // voter is this broker's view of a voter, possibly itself.
 type voter struct {
 	name string
-	// The field "up" is true if the backbone reaches the voter. The field "stopping" is true if the
-	// voter has begun to shut down since it came up. A stopping voter would hand over any leadership
-	// at once.
+	// voter.up is true if the backbone reaches the voter. voter.stopping is true if the voter has
+	// begun to shut down since it came up. A stopping voter would hand over any leadership at once.
 	up, stopping bool
 
-	// The voter's last reported position, and when it arrived. positionAt is zero if the position no
-	// longer counts.
+	// These fields hold the log position that the voter last reported. positionAt is when the report
+	// arrived, or zero if the position is no longer valid.
 	positionAt                              time.Time
 	round, term                             uint64
 	last                                    entry.Position
@@ -84,8 +83,8 @@ type voter struct {
 	lostAt time.Time
 }
 
-// stallAfter is the gap between inputs after which this broker assumes that it was paused itself.
-// The leader's silence then proves nothing. Owners tick more often than this.
+// If the gap between two inputs exceeds stallAfter, this broker assumes that it was paused itself.
+// The leader's silence then proves nothing. The owner must call Tick at shorter intervals.
 const stallAfter = 150 * time.Millisecond
 
 // drainTime is how long stale messages may keep arriving after a pause.
@@ -114,13 +113,13 @@ type Elector struct {
 	lastCampaign campaign
 	// transferring is the last transfer that this broker or a leader announced.
 	transferring announcedTransfer
-	// stopping is whether this broker is being stopped. stoppingSentAt is when it last sent a Stopping
-	// message.
+	// Elector.stopping is true while this broker is being stopped. stoppingSentAt is when this broker
+	// last sent a Stopping message.
 	stopping       bool
 	stoppingSentAt time.Time
-	// pendingPromotion is a promotion that this broker observed. It is held until pendingUntil, in
-	// case the new leader's own report arrives. earlyPromotion is a report that arrived before the
-	// leader's first beat.
+	// pendingPromotion is a promotion that this broker observed. It is held back until the time
+	// pendingUntil, in case the new leader's own report arrives. earlyPromotion is a report that
+	// arrived before the leader's first beat.
 	pendingPromotion *Promotion
 	pendingUntil     time.Time
 	earlyPromotion   *Promotion
@@ -193,8 +192,8 @@ func (e *Elector) SetState(now time.Time, local LocalState) {
 	e.step(now)
 }
 
-// Tick advances time. The owner calls it every 10 to 50 ms unless the group is quiescent, and at
-// the time that NextTick returns. The owner first passes in any received messages.
+// Tick advances time. The owner calls it every 10 to 50 ms unless the group is quiescent, and also
+// at the time that NextTick returns. Before each call, the owner passes in any received messages.
 func (e *Elector) Tick(now time.Time) {
 	e.noteInput(now)
 	e.step(now)
@@ -310,20 +309,21 @@ func (e *Elector) Actions(dst []Action) []Action {
 	return dst
 }
 
-// Leads reports whether this broker leads the group and has heard of no leader of a higher term. When
-// a leader was paused, its Elector may hear of the successor before raft does. The broker may send
-// beats, confirm and deliver only while Leads is true.
+// Leads reports whether this broker leads the group and has heard of no leader of a higher term. If
+// a leader's process was paused, its Elector may hear of the successor before raft does. The broker
+// may send beats, confirms and deliveries only while Leads is true.
 func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name == e.config.Self }
 
-// RefusesBelow returns a term, or 0 for none. The owner must drop appends, heartbeats and snapshots
-// of lower terms. Once a majority agrees that the leader is lost, that leader's messages only disturb
-// the election: each would end this broker's candidacy and change its position. Unlike a Fence, the
-// refusal ends when the leader is heard again.
+// RefusesBelow returns the lowest term whose leader this broker accepts, or 0 if it accepts all. The
+// owner must drop appends, heartbeats and snapshots of lower terms. Once a majority agrees that the
+// leader is lost, that leader's messages only disturb the election: each message would end this
+// broker's candidacy and change this broker's log position. Unlike a Fence, the refusal ends when the
+// leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
 // DisablesElectionTimeout reports whether raft's ticks must not start elections. That is the case
-// if the group's smallest quorum needs fenced positions, because raft would elect a mirror without
-// comparing those positions.
+// if the group's smallest ack quorum requires fenced positions (see the package documentation),
+// because raft would elect a mirror without comparing those positions.
 func (e *Elector) DisablesElectionTimeout() bool { return e.local.Role != Leader && e.needsFences() }
 
 func (e *Elector) voter(name string) *voter {

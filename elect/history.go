@@ -7,7 +7,7 @@ import "slices"
 type History struct {
 	kept  []Promotion // oldest first
 	bound int
-	// The fields "total" and "unclean" count all promotions that were ever added, not just the kept ones.
+	// These counters include all promotions that were ever added, not just the kept ones.
 	total, unclean uint64
 }
 
@@ -29,6 +29,6 @@ func (h *History) Add(p Promotion) {
 // Promotions returns a copy of the kept promotions, oldest first.
 func (h *History) Promotions() []Promotion { return slices.Clone(h.kept) }
 
-// Counts returns how many promotions were ever added, and how many of them were
-// unclean.
+// Counts returns how many promotions were ever added, and how many of them were unclean (see
+// Promotion.Clean).
 func (h *History) Counts() (total, unclean uint64) { return h.total, h.unclean }

@@ -8,24 +8,24 @@ import (
 
 // leader is this broker's view of the group's leader.
 type leader struct {
-	// name is "" if no leader is known. The field "previous" is then the last known leader.
+	// leader.name is "" if no leader is known. In that case leader.previous is the last known leader.
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
 	// position and quiescent come from the leader's last beat.
 	position  entry.Position
 	quiescent bool
-	// The field "since" is when this broker learned of the leader.
+	// leader.since is when this broker learned of the leader.
 	since time.Time
 	// heardAt is when the leader was last heard or, without a leader, when leadership was lost.
 	heardAt time.Time
-	// silentSince equals heardAt, unless this broker was paused after that time. Then it is the end of
-	// the pause. Invariant: silentSince >= heardAt.
+	// silentSince equals heardAt, unless this broker was paused after heardAt. In that case it is the
+	// end of the pause. Invariant: silentSince >= heardAt.
 	silentSince time.Time
 	// routeLostAt is when the backbone lost the route to the leader, or zero if the leader has been
 	// heard since.
 	routeLostAt time.Time
-	// ordered is set if an operator chose this leader.
+	// leader.ordered is set if an operator chose this leader.
 	ordered bool
 }
 

@@ -15,13 +15,14 @@ type MessageKind uint8
 
 // The kinds of message between electors.
 const (
-	// LeaderMissing: the sender does not hear the leader. The sender's last entry is at Last.
+	// LeaderMissing: the sender does not hear the leader. Message.Last is the sender's log position.
 	LeaderMissing MessageKind = iota + 1
-	// LeaderAlive: the sender hears the broker Name, which leads Term, and objects to the round.
+	// LeaderAlive: the sender objects to the election round, because it still hears the leader.
+	// Message.Name and Message.Term identify that leader.
 	LeaderAlive
-	// Transferring: the sender, leader of Term, transfers leadership to Name.
+	// Transferring: the sender leads Message.Term, and transfers leadership to Message.Name.
 	Transferring
-	// Elected: the sender leads Term, and Promotion says how that happened.
+	// Elected: the sender leads Message.Term, and Message.Promotion says how it became the leader.
 	Elected
 	// Stopping: the sender is being stopped, and must not be given leadership.
 	Stopping
@@ -35,11 +36,12 @@ type Message struct {
 	Term uint64
 	// Round is the number of the sender's round, or of the round to which the sender objects.
 	Round uint64
-	// Last is the sender's position.
+	// Last is the position of the last entry in the sender's log.
 	Last entry.Position
 	// Fenced is whether the sender refuses leaders of terms below Round.
 	Fenced bool
-	// NeedsFences is whether the group needs fenced positions.
+	// NeedsFences is whether the round must wait for positions that have Fenced set. That is the case
+	// if the group uses an ack quorum above 1 and below the majority.
 	NeedsFences bool
 	// Unfit is whether the sender's log hangs or its broker is being stopped.
 	Unfit bool
@@ -47,7 +49,7 @@ type Message struct {
 	Campaigning bool
 	// Reason is set for Transferring and Elected.
 	Reason Reason
-	// Name is the living leader in LeaderAlive, or the broker that gets leadership.
+	// Name is the living leader in a LeaderAlive message, and otherwise the broker that gets leadership.
 	Name string
 	// Promotion is set for Elected, and nil otherwise. Its Group, Term and Reason are copied from the
 	// message; When is not sent.
@@ -58,7 +60,8 @@ const (
 	version      = 1
 	kindBeats    = 'b'
 	kindMessages = 'm'
-	// kindQuiescentBeats marks beats that have an extra byte each. Release 0.1.0 can't read them.
+	// kindQuiescentBeats marks a datagram in which each beat has an extra byte. MirrorMQ 0.1.0 can't
+	// read such datagrams.
 	kindQuiescentBeats = 'q'
 
 	maxName   = 255

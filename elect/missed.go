@@ -2,18 +2,18 @@ package elect
 
 import "time"
 
-// missedTime is how long a broker must be missed by (be unreachable for) other brokers before the
-// elector reacts.
-// The delay is needed because a broker that has just started connects to its peers one by one.
+// A broker is "missed" if other brokers cannot reach it. missedTime is how long a broker must be
+// missed before the elector reacts. The delay is needed because a broker that has just started
+// connects to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two
-// brokers may each hear that the other cannot reach them. Without this minimum, they would pass
+// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, each of
+// two brokers may get a report that the other cannot reach it. Without this minimum, they would pass
 // leadership back and forth until both have fresh reports.
 const minMissedTenure = 500 * time.Millisecond
 
-// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: all peers miss a
-// dead broker, which says nothing about its links.
+// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: every peer misses a
+// dead broker, so such reports say nothing about that broker's links.
 func (e *Elector) updateMissed(now time.Time) {
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -28,5 +28,6 @@ func (e *Elector) updateMissed(now time.Time) {
 	}
 }
 
-// isMissed reports whether other brokers have missed this one for long enough to act.
+// isMissed reports whether other brokers have missed this broker for so long that the elector must
+// react.
 func (e *Elector) isMissed(now time.Time) bool { return e.voters[e.self].missedAt.Equal(now) }

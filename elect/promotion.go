@@ -25,9 +25,9 @@ const (
 	// Ordered: an operator requested the transfer.
 	Ordered
 	// Unstuck: one broker could not work with the leader, though others could. Either that broker could
-	// not reach the leader, or its fence refused the leader's term, so a higher term was needed.
+	// not reach the leader, or it had a Fence against the leader's term, which only a higher term passes.
 	Unstuck
-	// Raft: raft's own election timeout, or an unknown reason.
+	// Raft: raft's own election timeout expired, or the reason is unknown.
 	Raft
 )
 
@@ -54,8 +54,8 @@ type MirrorPosition struct {
 	Unfit bool
 }
 
-// Promotion is a change of a group's leader. It is the new leader's report of the change or, if that
-// report got lost, a mirror's own observation.
+// Promotion describes a change of a group's leader. The description comes from the new leader's
+// report or, if that report got lost, from a mirror's own observation.
 type Promotion struct {
 	Group entry.GroupID
 	// When is the time at which this broker learned of the new leader.
@@ -65,8 +65,8 @@ type Promotion struct {
 	// Term is the new leader's term.
 	Term   uint64
 	Reason Reason
-	// Clean is false if a quorum below the majority was in use and too few positions were known. A
-	// confirmed message may then be lost.
+	// Clean is false if an ack quorum below the majority was in use and the election compared too few
+	// positions. In that case a confirmed message may be lost.
 	Clean bool
 	// Leaderless is how long the group had no leader, counted from the previous leader's last sign of
 	// life.
@@ -75,8 +75,8 @@ type Promotion struct {
 	Positions []MirrorPosition
 }
 
-// promotionWait is how long a mirror waits for the new leader's report of a promotion
-// before it records what it saw itself.
+// promotionWait is how long a mirror waits for the new leader's report of a promotion. If no report
+// arrives, the mirror records its own observation.
 const promotionWait = 200 * time.Millisecond
 
 // The method "promoted" records a change of leader and returns the reason for it. It must be called
@@ -156,7 +156,7 @@ func (e *Elector) publishPending() {
 	}
 }
 
-// announce tells all brokers that this one was promoted, and why.
+// announce tells all brokers that this broker was promoted, and why.
 func (e *Elector) announce(p Promotion) {
 	e.record(p)
 	account := Message{Kind: Elected, Term: p.Term, Reason: p.Reason, Name: p.To, Promotion: &p}

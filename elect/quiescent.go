@@ -2,12 +2,12 @@ package elect
 
 import "time"
 
-// A quiescent group's elector gets no input. The leader's beats mark the group as quiescent and
-// carry the position that all members have reached. On followers, a Watch receives these beats
-// instead of the elector.
+// The elector of a quiescent (idle) group gets no input. The leader's beats mark the group as
+// quiescent and carry the position that all members have reached. On followers, these beats go to a
+// Watch, not to the elector.
 
-// MayQuiesce reports whether the elector needs no ticks until its next input. On a follower, the
-// leader's beats must mark the group as quiescent at this broker's position.
+// MayQuiesce reports whether the elector needs no ticks until its next input. On a follower, this
+// requires that the leader's beats mark the group as quiescent and carry this broker's position.
 func (e *Elector) MayQuiesce(now time.Time) bool {
 	if e.self < 0 || e.round != nil || e.pendingPromotion != nil || e.stopping || e.local.Missed != nil || e.isLeaderMissing(now, lateBeat) {
 		return false
@@ -35,13 +35,13 @@ func (e *Elector) BalanceDue(now time.Time) bool {
 // gets no heartbeats from the leader.
 func (e *Elector) LeaderQuiescent() bool { return e.leader.name != "" && e.leader.quiescent }
 
-// LastBeat returns the leader, its last beat, and the start of the current silence.
+// LastBeat returns the leader, its last beat, and the time since which the leader has been silent.
 func (e *Elector) LastBeat() (leader string, beat Beat, heard time.Time) {
 	beat = Beat{Group: e.config.Group, Term: e.leader.term, Position: e.leader.position, Quiescent: e.leader.quiescent}
 	return e.leader.name, beat, e.leader.silentSince
 }
 
-// Resume ends quiescence. The argument "heard" is when the leader was last heard. Call Resume before
+// Resume ends quiescence. The second argument is when the leader was last heard. Call Resume before
 // any other input.
 func (e *Elector) Resume(now, heard time.Time) {
 	e.lastInput = now

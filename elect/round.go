@@ -13,10 +13,10 @@ type round struct {
 	opened time.Time
 	reason Reason
 
-	// sentAt is when this broker last sent its position. The field "message" is the message that it sent.
+	// round.message is the last position message that this broker sent, and sentAt is when it was sent.
 	sentAt  time.Time
 	message Message
-	// rankedAt is when the current best broker took first place in a complete ranking, or zero.
+	// rankedAt is when round.best became the first broker of a complete ranking, or zero.
 	rankedAt time.Time
 	best     string
 	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
@@ -38,7 +38,7 @@ const (
 	// minResend is how soon a position is sent again after it changed.
 	minResend = time.Millisecond
 	// slowResendAfter is the age at which a round cuts its resend rate to a quarter. If a round lasts
-	// that long, a majority is either unreachable or still hears the leader.
+	// that long, most brokers are unreachable or still hear the leader.
 	slowResendAfter = 2 * time.Second
 	// maxVoteDoublings bounds how often Timing.VoteTimeout doubles.
 	maxVoteDoublings = 3
@@ -68,7 +68,7 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	}
 	first := v.round != m.Round || v.positionAt.IsZero() || now.Sub(v.positionAt) > e.positionLifetime()
 	if !first && (v.fenced && !m.Fenced || m.Term < v.term) {
-		return // The message is stale: a fence never ends and a term never falls.
+		return // The message is stale, because a fence is never removed and a term never decreases.
 	}
 	if m.Fenced && (!v.fenced || v.round != m.Round) {
 		v.fencedSince = now
@@ -120,8 +120,8 @@ func (e *Elector) needsFences() bool {
 	return slices.ContainsFunc(e.voters, func(v voter) bool { return v.needsFences && v.round == e.round.number && !v.positionAt.IsZero() })
 }
 
-// fencesNeeded returns how many fenced positions make a promotion clean: enough to overlap with
-// every ack quorum.
+// fencesNeeded returns how many fenced positions make a promotion clean, which means that it loses
+// no confirmed message. The mirrors that report them must overlap with every ack quorum.
 func (e *Elector) fencesNeeded() int {
 	n := e.local.SmallestQuorum
 	if n <= 1 || n >= e.majority() {
@@ -162,8 +162,8 @@ func (e *Elector) positionLifetime() time.Duration {
 	return e.timeout.scale(e.config.Timing.PositionLifetime, e.config.Timing.LeaderTimeout)
 }
 
-// voteTimeout returns Timing.VoteTimeout, doubled for each failed campaign. With too short a
-// timeout, each campaign would cancel the previous one, forever.
+// voteTimeout returns Timing.VoteTimeout, doubled for each failed campaign. If the timeout stayed
+// too short, each campaign would cancel the previous one, and no election would ever finish.
 func (e *Elector) voteTimeout() time.Duration {
 	return e.config.Timing.VoteTimeout << min(e.round.failedCampaigns, maxVoteDoublings)
 }
@@ -173,7 +173,7 @@ func (e *Elector) voteTimeout() time.Duration {
 // REQUIRES: round != nil.
 func (e *Elector) decide(now time.Time) {
 	if e.local.Role == Follower && e.local.Leader != "" {
-		e.local.Leader = "" // until SetState says otherwise
+		e.local.Leader = "" // It stays empty until SetState reports a leader.
 		e.act(Action{Kind: ForgetLeader})
 	}
 	e.renumberIfPassed(now)
@@ -281,8 +281,8 @@ func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 }
 
 // fencedPositions returns the fenced entries of a ranking, by position and then by preference. Unfit
-// mirrors do not rank last here. An unfit mirror may have the only copy of a message that a quorum
-// below the majority confirmed, and skipping the mirror would lose the message.
+// mirrors do not rank last here. If a message was confirmed at an ack quorum below the majority, an
+// unfit mirror may have its only copy, and skipping that mirror would lose the message.
 func fencedPositions(ranked []MirrorPosition) []MirrorPosition {
 	fenced := slices.DeleteFunc(slices.Clone(ranked), func(s MirrorPosition) bool { return !s.Fenced })
 	slices.SortStableFunc(fenced, func(a, b MirrorPosition) int { return b.Position.Compare(a.Position) })
@@ -296,16 +296,16 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	case place < 0:
 		return
 	case needsFences && clean && ranked[place].Position != ranked[0].Position:
-		// Only a mirror with the best position can lead without loss. Give that mirror time.
+		// Only a mirror with the best position can lead without losing messages. Give that mirror time.
 		if clean = false; now.Sub(e.round.opened) < e.config.Timing.FenceTimeout {
 			return
 		}
 	}
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
-		// A stopping broker leaves the campaign to a fit mirror. If all mirrors are unfit, one of them leads
-		// anyway and transfers leadership when it can, because stopping brokers need a leader until they
-		// have stopped.
+		// A stopping broker leaves the campaign to a fit mirror. If all mirrors are unfit, one of them must
+		// lead anyway, because stopping brokers need a leader until they have stopped. That mirror transfers
+		// leadership when it can.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),
 		now.Before(e.round.nextCampaign):

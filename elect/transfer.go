@@ -24,9 +24,9 @@ type announcedTransfer struct {
 const transferReasonTTL = 2 * time.Second
 
 // HandOver begins a planned stop of this broker. If the broker leads the group, leadership goes to
-// the most caught-up living mirror, or to the next one if that fails. From then on, this broker
-// campaigns only as a last resort, and the others are told not to transfer leadership to it. The
-// owner keeps ticking until HandedOver is true, or until the owner has waited long enough.
+// the most caught-up living mirror, or to the next mirror if that transfer fails. From then on, this
+// broker campaigns only as a last resort, and tells the others not to transfer leadership to it. The
+// owner keeps calling Tick until HandedOver is true, or until the owner has waited long enough.
 func (e *Elector) HandOver(now time.Time) {
 	e.stopping = true
 	e.step(now)
@@ -53,7 +53,8 @@ func (e *Elector) TransferTo(now time.Time, name string) error {
 
 // PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
 // or must stop leading. Among the brokers that can take over, it picks the one that the most brokers
-// reach; ties go to the earlier name. Unlike TransferTo, it does not turn off balancing.
+// can reach. In a tie, the first in the list wins. Unlike TransferTo, PassOn does not turn off
+// balancing.
 func (e *Elector) PassOn(now time.Time, names []string) {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(e.local.Missed[a], e.local.Missed[b]) })
@@ -100,8 +101,9 @@ func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 }
 
 // actAsLeader performs a leader's periodic checks. It transfers leadership if this broker is
-// stopping, if a mirror is stuck, or if more brokers can reach another voter than this broker.
-// In all other cases it checks whether a preferred broker should lead (see balance).
+// stopping, if a mirror is stuck (see hasStuckMirror), or if another voter is reachable for more
+// brokers than this broker is. In all other cases it checks whether a preferred broker should lead
+// (see balance).
 func (e *Elector) actAsLeader(now time.Time) {
 	if !e.transferring.at.IsZero() && e.transferring.term == e.local.Term && now.Sub(e.transferring.at) < e.config.Timing.TransferTimeout {
 		return
@@ -163,9 +165,9 @@ func (v *voter) canTakeOver(now time.Time) bool {
 	return v.up && !v.stopping && now.Sub(v.activeAt) < activeLifetime
 }
 
-// hasStuckMirror reports whether a mirror's fence has refused this leader for FencedMirrorTimeout.
-// That happens when the mirror stays in a round while the others hear the leader. A fence never
-// ends, so only a leader with a higher term frees the mirror.
+// hasStuckMirror reports whether a mirror's Fence has made it refuse this leader for at least
+// FencedMirrorTimeout. That happens when the mirror stays in an election round while the others hear
+// the leader. A fence is permanent, so the mirror can follow only a leader with a higher term.
 func (e *Elector) hasStuckMirror(now time.Time) bool {
 	for i := range e.voters {
 		v := &e.voters[i]

@@ -9,10 +9,11 @@ import (
 )
 
 const (
-	// lateBeat is how long a quiescent group may go without a beat before it is woken. Its elector
-	// then declares the leader lost after LeaderTimeout, as in any other group.
+	// lateBeat is how long a quiescent group may get no beat before the group is woken. If the silence
+	// lasts until LeaderTimeout, the elector declares the leader lost, as in any other group.
 	lateBeat = 180 * time.Millisecond
-	// pauseThreshold is the time between two calls of Silent after which this broker counts as paused.
+	// If more than pauseThreshold passes between two calls of Silent, this broker assumes that it was
+	// paused.
 	pauseThreshold = 250 * time.Millisecond
 )
 
@@ -42,8 +43,9 @@ func (w *Watch) Add(heard time.Time, leader string, beat Beat) {
 	w.mu.groups[beat.Group] = &watched{leader: leader, beat: beat, heard: heard}
 }
 
-// Remove stops watching a group. It returns when the group's leader was last heard, or the current
-// time if this broker leads the group. The result "known" is false if this broker was paused.
+// Remove stops watching a group. It returns the time at which the group's leader was last heard, or
+// the current time if this broker leads the group. The second result is false if that time is
+// unknown because this broker was paused.
 func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, known bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -2,9 +2,9 @@ package amqp
 
 import "sync"
 
-// bufferSizes are the sizes of the readers' buffers. A buffer's tier is its index here. The largest
-// holds a frame of the default frame_max (131072) plus the eight extra octets that the reader
-// tolerates. That size is rounded up to 17 allocator pages.
+// bufferSizes are the sizes of the readers' buffers. A buffer's tier is its index in this array. The
+// largest buffer holds a frame of the default frame_max (131072) plus the eight extra octets that the
+// reader tolerates. That size is rounded up to 17 allocator pages.
 var bufferSizes = [...]int{4 << 10, 32 << 10, 136 << 10}
 
 const largestTier = len(bufferSizes) - 1

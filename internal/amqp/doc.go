@@ -31,12 +31,13 @@
 //	F table    V nothing
 //
 // Slow-path methods are structs with Parse and Append (methods_gen.go, generated from the
-// specification's XML). The methods on the publish and deliver paths also have views, whose fields
-// alias the frame, and Append functions that take bytes. These views and functions don't allocate.
+// specification's XML). The methods on the publish and deliver paths also have views, which are
+// structs whose fields alias the frame. These methods are encoded by Append functions that take byte
+// slices. The views and these functions don't allocate.
 //
-// Malformed input never causes a panic. It yields an *Error with the reply code for the close. Encoding
-// has preconditions instead of errors, because the broker checks all data when it arrives. For
-// example, encoding a short string longer than 255 bytes panics.
+// Malformed input never causes a panic. It yields an *Error with the reply code for closing the
+// channel or connection. Encoding has preconditions instead of errors, because the broker checks all
+// data when it arrives. For example, encoding a short string longer than 255 bytes panics.
 package amqp
 
 //go:generate go run ./gen

@@ -3,7 +3,7 @@ package amqp
 import "encoding/binary"
 
 const (
-	// frameOverhead is a frame's size without its payload: seven octets before it and one after.
+	// frameOverhead is a frame's size without the payload: seven octets before the payload, one after.
 	frameOverhead  = frameHeadSize + 1
 	frameHeadSize  = 7
 	contentHeadLen = 12 // class, weight and body size
@@ -49,8 +49,8 @@ func AppendHeartbeat(dst []byte) []byte {
 	return append(dst, FrameHeartbeat, 0, 0, 0, 0, 0, 0, FrameEnd)
 }
 
-// AppendHeader appends the content header of a basic method. properties holds flags and values, as
-// ParseHeader returns them. A header can't be split, so frameMax doesn't apply.
+// AppendHeader appends the content header of a method of the class basic. The properties must hold
+// flags and values, as ParseHeader returns them. A header can't be split, so frameMax doesn't apply.
 func AppendHeader(dst []byte, channel uint16, bodySize uint64, properties []byte) []byte {
 	dst = appendFrameHead(dst, FrameHeader, channel, contentHeadLen+len(properties))
 	dst = binary.BigEndian.AppendUint16(dst, ClassBasic)

@@ -27,9 +27,9 @@ type Method interface {
 	Append(dst []byte) []byte
 }
 
-// CutMethod splits a method frame's payload into the method's id and its arguments, for callers
-// that switch on the id and parse views. It returns an *Error if the payload is too short to hold
-// an id.
+// CutMethod splits a method frame's payload into the method's id and its arguments. It is for
+// callers that switch on the id and parse the arguments in place, with a type such as PublishView.
+// It returns an *Error if the payload is too short to hold an id.
 func CutMethod(payload []byte) (id MethodID, arguments []byte, err error) {
 	if len(payload) < 4 {
 		return 0, nil, FrameError("method frame of %d octets", len(payload))
@@ -164,7 +164,7 @@ func (d *decoder) finish(id MethodID) error {
 	return nil
 }
 
-// bit returns an octet in which only bit n is 1, or 0 if "set" is false.
+// bit returns an octet in which only bit n is 1, or 0 if the first argument is false.
 func bit(set bool, n uint) byte {
 	if set {
 		return 1 << n

@@ -2,10 +2,10 @@ package amqp
 
 import "encoding/binary"
 
-// ParseHeader decodes a content header's payload. The result "properties" aliases the rest of the
-// payload: the property flags and values. ParseHeader validates them fully, so that consumers can
-// decode them, but it allocates nothing. The error is an *Error: 501 for a short payload, 505 for a
-// class without content, 502 for malformed properties.
+// ParseHeader decodes a content header's payload. The returned properties (flags and values) alias
+// the end of the payload. ParseHeader allocates nothing, but validates the properties fully, so that
+// consumers can decode them. The error is an *Error: 501 for a short payload, 505 for a class without
+// content, 502 for malformed properties.
 func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []byte, err error) {
 	if len(payload) < contentHeadLen+2 {
 		return 0, 0, nil, FrameError("content header frame of %d octets", len(payload))

@@ -57,9 +57,9 @@ func (p RawProperties) MessageID() ([]byte, bool) { return p.text(FlagMessageID)
 // UserID returns the user_id property.
 func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
 
-// AppendWithInteger appends p to dst, with the header named "key" set to n (field type l). It replaces
-// any header of that name. It lets a broker add a header to a delivery without decoding the rest. The
-// other headers keep their order. A malformed p is appended unchanged.
+// AppendWithInteger appends p to dst, with the given header set to n (field type l). It replaces any
+// header of that name. A broker can thus add a header to a delivery without decoding the other
+// headers, which keep their order. A malformed p is appended unchanged.
 // REQUIRES: len(key) ≤ 255.
 func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte {
 	start, ok := p.offset(FlagHeaders)
@@ -141,8 +141,8 @@ func (p RawProperties) offset(flag uint16) (int, bool) {
 }
 
 // valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no client
-// sends. Of these, RabbitMQ 3.10 tolerates only an unknown flag in bit 1. valid rejects that flag too,
-// because a consumer's library might not tolerate it.
+// sends. RabbitMQ 3.10 rejects them too, except for an unknown flag in bit 1. This method also rejects
+// that flag, because a consumer's library might not tolerate it.
 func (p RawProperties) valid() bool {
 	if len(p) < 2 || p.Flags()&^allFlags != 0 {
 		return false

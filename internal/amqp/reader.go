@@ -18,9 +18,10 @@ var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1"
 // Reader reads frames from a stream. It is not safe for concurrent use.
 //
 // An idle connection uses little memory, and a busy one gets many frames per read. Buffers are
-// pooled in three sizes (buffer.go). The Reader takes a larger one while reads fill the buffer, and
-// releases it when the stream is idle. A TCP or Unix connection on a Unix system holds no buffer
-// while it waits (source_unix.go); any other stream holds a buffer of the smallest size.
+// pooled in three sizes (buffer.go). The Reader takes a larger buffer whenever a read fills the
+// current one, and releases the buffer when the stream is idle. A TCP or Unix connection on a Unix
+// system holds no buffer while it waits (source_unix.go); any other stream holds a buffer of the
+// smallest size.
 //
 // Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {
@@ -41,8 +42,8 @@ type Reader struct {
 }
 
 // NewReader returns a Reader of r that accepts frames of up to maxFrame octets; 0 means no limit.
-// Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), it tolerates a peer that doesn't count the eight
-// octets around the payload.
+// Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), the Reader accepts frames that are eight octets
+// longer, because a peer may leave the octets around the payload out of its count.
 //
 // The Reader may read a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and
 // Close work as usual.
@@ -93,7 +94,8 @@ func (r *Reader) ProtocolHeader() error {
 //
 // Errors:
 //   - io.EOF if the stream ends between frames, io.ErrUnexpectedEOF within a frame.
-//   - An *Error for a malformed frame: 501, or 505 for a heartbeat on a channel. It is final.
+//   - An *Error for a malformed frame: 501, or 505 for a heartbeat on a channel other than 0. All
+//     later calls return the same error.
 //   - Any other error from the stream's Read. If the stream can continue, as after a deadline, Next
 //     may be called again and no byte is lost.
 func (r *Reader) Next() (Frame, error) {
@@ -218,10 +220,10 @@ func (r *Reader) stop(err error) error {
 	return err
 }
 
-// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. If "brief"
-// is set, the caller expects few bytes or a long wait, and gets the smallest buffer. A partial
-// frame too long for that buffer stays where it is. Without this exception, a peer that sends byte by
-// byte would cause a copy back and forth for each byte.
+// readSpace returns the non-empty space for the next read, in a buffer whose tier is at least r.tier.
+// If the argument is true, the caller expects few bytes or a long wait, and gets the smallest buffer
+// instead. But a partial frame that is too long for the smallest buffer stays where it is. Without
+// this exception, a peer that sends byte by byte would cause a copy back and forth for each byte.
 func (r *Reader) readSpace(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier
@@ -275,8 +277,8 @@ func (r *Reader) release() {
 	}
 }
 
-// recordRead records that a read returned n bytes, and adjusts the tier of the next buffer. "room" is
-// the size of the space offered to the read. recordRead reports whether the stream may have more bytes.
+// recordRead records that a read put n bytes into a space of the given size, and adjusts the tier of
+// the next buffer. It reports whether the stream may have more bytes.
 func (r *Reader) recordRead(n, room int) (more bool) {
 	r.end += n
 	r.received.Add(uint64(n))

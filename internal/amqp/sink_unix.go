@@ -12,14 +12,14 @@ import (
 // before blocking on it.
 type rawSink struct {
 	raw syscall.RawConn
-	// try caches the method value tryWrite.
+	// rawSink.try caches the method value tryWrite.
 	try func(fd uintptr) (done bool)
 
 	// The state of the current call to write.
 	left []byte
 	err  error
 	slot Slot
-	// full is set when the slot was released because the socket was full.
+	// rawSink.full is set when the slot was released because the socket was full.
 	full bool
 }
 
@@ -36,7 +36,7 @@ func (s *rawSink) write(b []byte, slot Slot) (int, error) {
 		err := s.raw.Write(s.try)
 		if s.full {
 			s.full = false
-			slot.Begin() // Begin may block. Inside tryWrite that would also block Close.
+			slot.Begin() // Begin may block, so it is not called in tryWrite, where it would also block Close.
 		}
 		if err == nil {
 			err = s.err

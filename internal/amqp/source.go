@@ -11,9 +11,9 @@ type source interface {
 // maxEmptyReads bounds how often a stream may return nothing and no error.
 const maxEmptyReads = 100
 
-// streamSource reads from any io.Reader. Such a stream can't be polled. After a read that didn't fill
-// the buffer, the next read will probably block, so that read gets the smallest buffer. If it fills
-// that buffer, the following read gets a larger one.
+// streamSource reads from any io.Reader. Such a stream can't be polled. If a read didn't fill the
+// buffer, the next read will probably block, so it gets the smallest buffer. Once a read fills the
+// smallest buffer, the following read gets a larger one.
 type streamSource struct {
 	stream  io.Reader
 	drained bool

@@ -41,14 +41,14 @@ func rawConn(socket any) syscall.RawConn {
 // socketSource takes a buffer only when the socket has bytes for it.
 type socketSource struct {
 	raw syscall.RawConn
-	// try caches the method value tryRead.
+	// socketSource.try caches the method value tryRead.
 	try func(fd uintptr) (done bool)
 
 	// The reader and the results of the current call to read; nil and 0 between calls.
 	reader *Reader
 	n      int
 	err    error
-	// empty is set when the slot was released because the socket had no data.
+	// socketSource.empty is set when the slot was released because the socket had no data.
 	empty bool
 }
 
@@ -59,7 +59,7 @@ func (s *socketSource) read(r *Reader) (int, error) {
 		waited := s.empty
 		if waited {
 			s.empty = false
-			r.slot.Begin() // Begin may block. Inside tryRead that would also block Close.
+			r.slot.Begin() // Begin may block, so it is not called in tryRead, where it would also block Close.
 		}
 		if err == nil {
 			err = s.err
