@@ -2,9 +2,10 @@ package amqp
 
 import "encoding/binary"
 
-// A view is a method of the publish or deliver path that is parsed without allocating: its byte slices
-// alias the frame's payload. A view's Parse takes the arguments that CutMethod returns, and its error
-// is an *Error. BasicAck, BasicNack and BasicReject have no strings, so they need no views.
+// A view holds the arguments of an AMQP method on the publish or deliver path. It is parsed without
+// allocating, because its byte slices alias the frame's payload. A view's Parse takes the arguments
+// that CutMethod returns, and any error from Parse is an *Error. BasicAck, BasicNack and BasicReject
+// have no strings, so they need no views.
 
 // PublishView is a view of basic.publish.
 type PublishView struct {
@@ -56,7 +57,7 @@ func AppendDeliver(dst []byte, channel uint16, consumerTag string, deliveryTag u
 	return endFrame(appendShort(dst, key), start)
 }
 
-// AppendGetOk appends basic.get-ok. "messages" is the number of messages left in the queue.
+// AppendGetOk appends basic.get-ok. The last argument is the number of messages left in the queue.
 func AppendGetOk(dst []byte, channel uint16, deliveryTag uint64, redelivered bool, exchange, key []byte, messages uint32) []byte {
 	dst, start := beginMethod(dst, channel, IDBasicGetOk)
 	dst = binary.BigEndian.AppendUint64(dst, deliveryTag)

@@ -17,8 +17,8 @@ const (
 )
 
 const (
-	// keepaliveInterval is how often a broker sends answerPending. A caller that gets no reply for the
-	// duration quietFor tries another broker.
+	// keepaliveInterval is how often a broker sends answerPending. quietFor is how long a caller waits
+	// for any reply before it tries another broker.
 	keepaliveInterval = 500 * time.Millisecond
 	quietFor          = 5 * time.Second
 	// maxAnswers bounds concurrent requests. Further requests are dropped, and their senders retry.
@@ -33,7 +33,7 @@ func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
 type answers struct {
 	running sync.WaitGroup
 	slots   chan struct{}
-	// The function "begin" starts a call, and "stop" cancels all calls. Both are nil without Config.Answer.
+	// begin starts a call, and stop cancels all calls. Both functions are nil if Config.Answer is nil.
 	begin func(reply string, request []byte)
 	stop  context.CancelFunc
 }
@@ -57,7 +57,8 @@ func (b *Backbone) startAnswering() {
 	}
 }
 
-// asked handles a request and may retain its bytes. It runs on the goroutine of the traffic class Beats.
+// asked handles a request and may retain its bytes. It runs on the goroutine that receives the
+// heartbeats (the traffic class Beats).
 func (b *Backbone) asked(reply string, request []byte) {
 	if !b.enter() {
 		return
@@ -84,8 +85,8 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 			case text == nil:
 				say(answerNone, nil)
 			case len(text) > limit:
-				b.config.Logger.Error("the answer to a broker that wants to join is too large", "bytes", len(text), "at most", limit)
-				say(answerFails, fmt.Appendf(nil, "an answer of %d bytes, at most %d can be sent", len(text), limit))
+				b.config.Logger.Error("the answer to a broker that wants to join is too large", "bytes", len(text), "limit", limit)
+				say(answerFails, fmt.Appendf(nil, "an answer of %d bytes exceeds the limit of %d bytes", len(text), limit))
 			default:
 				say(answerFollows, text)
 			}
@@ -98,7 +99,7 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	}
 }
 
-// awaitAnswer reads replies until the final one. The function "next" waits for the next reply.
+// awaitAnswer reads replies until the final one. The callback waits for the next reply.
 func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)) ([]byte, error) {
 	for {
 		quiet, cancel := context.WithTimeout(ctx, quietFor)

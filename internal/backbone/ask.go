@@ -27,9 +27,9 @@ type refusal struct{ error }
 func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 
 // Ask sends a request to a cluster that this broker has not joined yet, and returns one broker's
-// answer (Config.Answer). "addresses" holds the backbone addresses (host:port) of any members; they are
-// not used with external NATS. Ask uses c's Name, Listen, Cluster, Secret, TLS, NATS and Logger. It
-// checks that this broker will be able to listen on c.Listen.
+// answer (Config.Answer). The addresses are the backbone addresses (host:port) of one or more
+// members; they are not used with external NATS. Ask uses c's Name, Listen, Cluster, Secret, TLS,
+// NATS and Logger. It checks that this broker will be able to listen on c.Listen.
 //
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
 // before it answers, Ask tries another, so a request may be processed more than once. If several
@@ -105,8 +105,9 @@ func askRoutes(ctx context.Context, c Config, addresses []string, request []byte
 	return nil, multiError{problems}
 }
 
-// logIn logs in to all addresses in parallel and returns the successful connections. A refusal is
-// permanent only if no login succeeded, because some brokers may already use a new secret.
+// logIn logs in to all addresses in parallel and returns the successful connections. A refused login
+// counts as a permanent error only if no login succeeded, because some brokers may already use a new
+// secret while others still use the old one.
 func logIn(ctx context.Context, c Config, addresses []string) (in []*route, problems []error) {
 	type outcome struct {
 		r   *route

@@ -21,7 +21,7 @@ type Backbone struct {
 	rosterNow atomic.Pointer[roster]
 	joining   sync.Mutex // held while the roster changes
 
-	running  atomic.Pointer[embedded] // the embedded NATS server: see the method embedded
+	running  atomic.Pointer[embedded] // the embedded NATS server; read it with b.embedded()
 	watching sync.WaitGroup           // waits for watchRoutes and watchDials
 	answers  answers
 	conns    [classes]*conn
@@ -30,10 +30,10 @@ type Backbone struct {
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the epoch of a peer that hears this broker, else 0
 	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a link to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
-	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since "began"
+	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
 	began    time.Time
 
-	serverPayload atomic.Int64 // the NATS server's limit; 0 while unknown
+	serverPayload atomic.Int64 // the NATS server's maximum payload size; 0 while unknown
 
 	closing   atomic.Bool // Leave or Close was called
 	once      sync.Once
@@ -115,8 +115,8 @@ func (b *Backbone) other(name string) (uint8, bool) {
 	return n, ok && n != b.self
 }
 
-// Addr is the address on which the embedded server listens for routes, "" with external
-// NATS.
+// Addr returns the address on which the embedded server listens for routes. With external NATS it
+// returns "".
 func (b *Backbone) Addr() string {
 	if b.embedded() == nil {
 		return ""
@@ -236,8 +236,9 @@ func (b *Backbone) Detour(to string) string {
 // noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }
 
-// Consumed gives credit back to a peer: the Backbone's owner has consumed this many payload bytes. The
-// owner must report every message, including dropped messages and messages from before a LinkReset.
+// Consumed gives credit back to a peer for payload bytes that the Backbone's owner has consumed.
+// The owner must report every message, including messages that it dropped and messages from before
+// a LinkReset.
 func (b *Backbone) Consumed(c Class, from string, bytes int) {
 	if n, ok := b.other(from); ok {
 		b.conns[c].in.consumed(n, bytes)

@@ -31,7 +31,8 @@ type Config struct {
 	// is not in Peers.
 	// Default: the names of Peers.
 	Founders []string
-	// Slots holds the slots of the Peers that joined later, by name: from len(Founders) to 63.
+	// Slots holds, by name, the slots of the Peers that joined later. These slots range from
+	// len(Founders) to 63.
 	Slots map[string]uint8
 	// Listen is the address for routes (host:port). Default: this broker's address in Peers.
 	// Without TLS and Secret it must be a loopback address.
@@ -78,14 +79,15 @@ type Config struct {
 	// message larger than three quarters of the window is accepted when at most a quarter of the
 	// window is in use, so that even a busy link accepts such a message. Default 16 MiB.
 	Window int
-	// Transit bounds, for each link, the bytes that are written and have not arrived.
-	// These bytes must pass through the route within its write deadline of 1 s, even on a slow
-	// network or a busy machine. Default 4 MiB.
+	// Transit bounds, for each link, the bytes that have been written but have not arrived yet. Keep it
+	// small enough that these bytes pass through the route within the route's write deadline of 1 s,
+	// even on a slow network or a busy machine. Default 4 MiB.
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// Release 0.1.0 ignores hellos (the periodic frames that show that a broker is alive) if they offer
-	// detours. A broker of that release can therefore be detected only while Detours returns false.
+	// A broker that runs version 0.1.0 ignores hellos (the periodic frames that show that a broker is
+	// alive) if they offer detours. Such a broker can therefore come up as a peer only while Detours
+	// returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
@@ -101,7 +103,7 @@ const (
 	mebibyte    = 1 << 20
 	maxBrokers  = 64
 	maxPayload  = 8 * mebibyte
-	messageCost = 64 // bytes that each message counts beyond its length
+	messageCost = 64 // bytes added to each message's length when it is counted against Window
 )
 
 // ErrConfig is wrapped by every error about a Config.
@@ -138,7 +140,7 @@ func (c Config) validate() error {
 	case !known:
 		return fmt.Errorf("%w: %q is not among the peers", ErrConfig, c.Name)
 	case len(c.Peers) > maxBrokers:
-		return fmt.Errorf("%w: %d brokers, at most %d", ErrConfig, len(c.Peers), maxBrokers)
+		return fmt.Errorf("%w: there are %d brokers, but at most %d are supported", ErrConfig, len(c.Peers), maxBrokers)
 	case !isToken(c.Cluster):
 		return fmt.Errorf("%w: cluster name %q", ErrConfig, c.Cluster)
 	case c.Handler == nil:
@@ -175,9 +177,9 @@ func (c Config) validateSlots() error {
 		case !joined:
 			return fmt.Errorf("%w: %s is not a founder, and has no slot", ErrConfig, name)
 		case int(slot) < len(c.Founders) || slot >= maxBrokers:
-			return fmt.Errorf("%w: slot %d of %s: %d to %d are for joined brokers", ErrConfig, slot, name, len(c.Founders), maxBrokers-1)
+			return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", ErrConfig, slot, name, len(c.Founders), maxBrokers-1)
 		case taken[slot] != "":
-			return fmt.Errorf("%w: %s and %s have slot %d", ErrConfig, min(name, taken[slot]), max(name, taken[slot]), slot)
+			return fmt.Errorf("%w: brokers %s and %s both have slot %d", ErrConfig, min(name, taken[slot]), max(name, taken[slot]), slot)
 		}
 		taken[slot] = name
 	}

@@ -20,9 +20,9 @@ type conn struct {
 }
 
 // natsConn is a connection to NATS. It passes incoming messages to conn.receive and
-// conn.noResponders, calling each from a single goroutine.
+// conn.noResponders. Each of these two methods is called from only one goroutine.
 type natsConn interface {
-	// publish sends an item, or buffers it until flush. Only the writer goroutine calls both methods.
+	// publish sends an item, or buffers it until flush. Only the writer goroutine calls publish and flush.
 	publish(item) error
 	flush() error
 	close()
@@ -67,16 +67,16 @@ func (c *conn) publish(i item) {
 	defer c.b.exit()
 	d, _, malformed := parseData(i.bytes[headSize:])
 	if malformed != nil {
-		panic(fmt.Sprintf("backbone: own frame of %d bytes is malformed", len(i.bytes)))
+		panic(fmt.Sprintf("backbone: this broker built a malformed frame of %d bytes", len(i.bytes)))
 	}
 	for b := d.targets; len(b) > 0; b = b[targetSize:] {
 		c.out.lost(b[0], binary.LittleEndian.Uint32(b[1:]), "publish: "+err.Error())
 	}
 }
 
-// publishToAll publishes an item. It publishes twice if the recipients include both founders and brokers
-// that joined later, because no subject reaches both kinds. With such subjects each broker needs only
-// one subscription, which keeps frames in order.
+// publishToAll publishes an item. It publishes twice if the recipients include both founders and
+// brokers that joined later, because no subject reaches both kinds. The subjects are designed that
+// way so that each broker needs only one subscription, which keeps frames in order.
 func (c *conn) publishToAll(i item) error {
 	founders := c.b.foundersOf(i.to)
 	if founders == 0 || founders == i.to {
@@ -101,8 +101,8 @@ func (c *conn) receive(frame []byte) {
 	c.receiveFrame(frame, noDetour)
 }
 
-// receiveFrame is like receive but does not check whether the backbone is closed. via is the broker
-// that relayed the frame, or noDetour.
+// receiveFrame is like conn.receive but does not check whether the backbone is closed. The last
+// argument is the broker that relayed the frame, or noDetour.
 func (c *conn) receiveFrame(b []byte, via uint8) {
 	h, rest, err := parseHead(b)
 	if err != nil || h.sender == c.b.self {
@@ -110,7 +110,7 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		return
 	}
 	if !c.b.roster().has(h.sender) {
-		return // The sender has left, or its join is not known here yet.
+		return // The sender has left, or this broker does not know yet that it has joined.
 	}
 	if c.b.epochs[h.sender].Load() == h.epoch {
 		c.b.noteHeard(h.sender)

@@ -10,19 +10,19 @@ import (
 // relay, which both ends can reach, only forwards. A link's sequence numbers, acks and credit are end
 // to end, so losses on a detour are detected like any others.
 //
-// Brokers send each other hellos periodically. A hello says whether its sender has recently received
-// a direct hello from the recipient. Each end thus knows whether both directions work. If one does
-// not, both ends also send their hellos through all other brokers. Each end then uses the first relay
-// that delivers the peer's hellos.
+// Brokers periodically send each other small frames called hellos. A hello says whether its sender
+// has recently received a direct hello from the recipient. Each end thus knows whether both
+// directions work. If one direction fails, both ends also send their hellos through all other
+// brokers. Each end then uses the first relay that delivers the peer's hellos.
 
 const (
 	// detourAfter is how long the direct route must be silent to count as cut. It is shorter than the
 	// time after which package cluster moves leadership away from a partly reachable broker.
 	detourAfter = 300 * time.Millisecond
-	// A detour is used once the peer's hellos have arrived only through relays for the duration
-	// provedAfter. If the peer was merely paused or slow, its direct hellos arrive with the relayed ones.
+	// provedAfter is how long a peer's hellos must arrive only through relays before a detour is used.
+	// If the peer was merely paused or slow, its direct hellos arrive together with the relayed ones.
 	provedAfter = 200 * time.Millisecond
-	// After a pause of this process, busyProvedAfter replaces provedAfter until busyFor has passed.
+	// If this process has been paused, busyProvedAfter replaces provedAfter for a period of busyFor.
 	// On a busy machine hellos are late on every path, and each change of path breaks the links.
 	busyProvedAfter = 2 * time.Second
 	busyFor         = 10 * time.Second
@@ -38,7 +38,7 @@ const (
 // peerPath chooses the path to a peer. It reads no clock: its methods take the time as an argument.
 type peerPath struct {
 	heard  time.Time             // last direct hello
-	mutual time.Time             // last mutual hello: a direct hello that says that the peer hears this broker directly
+	mutual time.Time             // last mutual hello: a direct hello in which the peer reports hearing this broker directly
 	since  time.Time             // start of the current unbroken series of mutual hellos
 	by     [maxBrokers]time.Time // by broker number: last hello relayed by that broker
 	others time.Time             // first relayed hello since the last mutual one, or zero
@@ -52,8 +52,8 @@ func newPath(now time.Time) *peerPath {
 	return &peerPath{mutual: now.Add(firstDetourAfter - detourAfter), via: noDetour}
 }
 
-// hello records a hello from the peer. via is the broker that relayed it, or noDetour. hearsUs is
-// true if the peer hears this broker directly.
+// hello records a hello from the peer. The second argument is the broker that relayed the hello, or
+// noDetour. hearsUs is true if the peer hears this broker directly.
 func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {
@@ -85,7 +85,8 @@ func (w *peerPath) pause(now time.Time, late time.Duration) {
 	w.others, w.paused = time.Time{}, now
 }
 
-// isDetourProved reports whether only relayed hellos have arrived for long enough.
+// isDetourProved reports whether hellos have arrived only through relays for long enough to justify
+// a detour.
 func (w *peerPath) isDetourProved(now time.Time) bool {
 	needed := provedAfter
 	if now.Sub(w.paused) < busyFor {
@@ -152,7 +153,7 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 	case via == noDetour:
 		m.b.config.Logger.Info("a broker is no longer reached through a relay", "broker", m.b.name(n))
 	default:
-		m.b.config.Logger.Warn("the route to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "by way of", m.b.name(via))
+		m.b.config.Logger.Warn("the route to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "relay", m.b.name(via))
 	}
 }
 
@@ -169,15 +170,15 @@ func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	}
 }
 
-// wrapForRelay wraps a frame in a detour frame that is addressed to the relay "via".
+// wrapForRelay wraps a frame in a detour frame that is addressed to the given relay.
 func (b *Backbone) wrapForRelay(c Class, to, via uint8, frame []byte) item {
 	bytes := append(appendHead(make([]byte, 0, detourSize+len(frame)), b.head(kindDetour)), to, via)
 	return item{subject: b.subject(c, 1<<via), bytes: append(bytes, frame...)}
 }
 
-// publishOnDetours publishes an item to the recipients in "set" through their relays. It returns the
-// item for the remaining recipients, with an empty subject if there are none. It is called on the
-// writer's goroutine.
+// publishOnDetours publishes an item to the given set of recipients through their relays. It returns
+// the item for the remaining recipients, with an empty subject if there are none. It is called on
+// the writer's goroutine.
 func (c *conn) publishOnDetours(i item, set uint64) item {
 	for left := set; left != 0; left &= left - 1 {
 		n := uint8(bits.TrailingZeros64(left))
@@ -192,8 +193,8 @@ func (c *conn) publishOnDetours(i item, set uint64) item {
 	return i
 }
 
-// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. "whole" is the
-// frame including its head.
+// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. The last
+// argument is the whole frame, including its head.
 func (c *conn) receiveOnDetour(h head, rest, whole []byte) {
 	if len(rest) < detourSize || rest[0] >= maxBrokers || rest[1] >= maxBrokers {
 		c.b.malformed(c.class, h.sender)

@@ -19,16 +19,17 @@
 // From a group's loop on one broker to its loop on another, a message passes through seven goroutines:
 // the class's writer, the server's reader, the route's writer, the other server's reader, the client's
 // writer, our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls
-// take as much again. When messages come one at a time, the cost thus depends on the message count, and
-// on whether each goroutine runs on the same thread as the previous one (see package processors).
+// take as much again. When messages are sent one at a time, the cost therefore depends on the number
+// of messages, and on whether each goroutine runs on the same thread as the goroutine before it (see
+// package processors).
 //
 // # Classes
 //
 // Each [Class] has its own NATS account and client connection. With the embedded server, it also has
-// its own TCP connection for each pair of brokers. So beats never queue behind bulk traffic.
-// One connection may be closed while the others are open. A peer therefore counts as up only while
-// the links of all classes can be opened: see membership.checkLinks. Backbone.watchRoutes explains
-// how a connection can stay closed forever, and repairs that.
+// its own TCP connection for each pair of brokers. So heartbeats (beats) never queue behind bulk
+// traffic. One class's connection may be closed while the others are open. A peer therefore counts
+// as up only while the links of all classes can be opened: see membership.checkLinks.
+// Backbone.watchRoutes explains how a connection can stay closed forever, and repairs that.
 //
 // # Names
 //
@@ -47,7 +48,8 @@
 // new brokers; they dial it. The server stops dialing brokers that left, and follows changes of address.
 //
 // After a joined broker is removed, its slot may be reused while that broker still runs, unaware of
-// the removal. Hellos from and to joined brokers therefore carry a hash of both ends' names.
+// the removal. Hellos (the periodic frames that show that a broker is alive) from and to joined
+// brokers therefore carry a hash of both ends' names.
 //
 // A broker without a slot can't subscribe or send. It can use [Ask] to send one request to a
 // member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
@@ -68,8 +70,8 @@
 // of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
 // hear each other, so they can't confuse their brokers.
 //
-// Brokers that joined later have separate subjects. Their tokens run from the first slot after the
-// founders to the last recipient:
+// Brokers that joined later have separate subjects. Such a subject has one token for each slot, from
+// the first slot after the founders up to the slot of the last recipient:
 //
 //	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth broker, with three founders
 //

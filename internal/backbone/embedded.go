@@ -38,7 +38,7 @@ func (b *Backbone) startEmbedded(listen string) error {
 }
 
 // updateRoutes makes the server dial the brokers' new addresses and stop dialing their old ones.
-// Without this, it would dial an old address forever, even after an unrelated host has got that
+// Otherwise the server would dial an old address forever, even after an unrelated host has got that
 // address. The route to an old address is kept if another broker has taken over the address.
 func (e *embedded) updateRoutes(self string, r *roster) error {
 	routes := slices.Clone(e.options.Routes)

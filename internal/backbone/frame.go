@@ -31,7 +31,8 @@ const (
 )
 
 // published returns the PUB line, the frame and lineEnd as one slice, valid until the next call. It
-// returns false if the line does not fit. Only the writer's goroutine may call it.
+// returns false if the line does not fit in front of the frame. Only the writer's goroutine may
+// call it.
 func (f *frame) published(line []byte) (whole []byte, ok bool) {
 	start := len(f.buffer) - len(f.bytes) - len(line)
 	if start < 0 {
@@ -77,8 +78,9 @@ func putBuffer(b []byte) {
 	buffers[class-smallestClass].Put(&b)
 }
 
-// gather copies a message's pieces into frames. Each frame has at most "part" bytes of payload, with
-// "room" bytes left free in front of the payload. An empty message is one frame.
+// gather copies a message's pieces into frames. The last two arguments are the maximum payload of a
+// frame, and the number of bytes to leave free in front of each payload. An empty message becomes
+// one frame.
 func gather(payload [][]byte, total, part, room int) []*frame {
 	frames := make([]*frame, 0, 1+max(total-1, 0)/part)
 	piece := 0

@@ -38,7 +38,7 @@ type Handler interface {
 	// Datagram delivers one payload that the peer passed to Send or Broadcast.
 	Datagram(c Class, from string, payload []byte)
 	// Message delivers the next message on the link from a peer, in the order of the peer's SendLink
-	// calls. The handler must call Backbone.Consumed for each.
+	// calls. The handler must call Backbone.Consumed for each message.
 	Message(c Class, from string, payload []byte)
 	// LinkReset reports that an incoming link has a new generation, so messages may be missing at
 	// this point in the stream. It runs on the goroutine that calls Message.

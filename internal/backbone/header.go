@@ -51,8 +51,8 @@ type target struct {
 // fields each kind uses.
 type control struct {
 	incarnation, heard uint64 // hello
-	direct             bool   // hello: the recipient is heard without a detour. Not sent before format level 1
-	pair               uint64 // hello: a hash of both ends' names (see pairOf). Not sent between founders
+	direct             bool   // hello: the sender hears the recipient without a detour; not sent before format level 1
+	pair               uint64 // hello: a hash of both ends' names (see pairOf); not sent between founders
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
 	number             uint64 // probe: number of the last frame written
@@ -60,10 +60,10 @@ type control struct {
 	consumed           int64  // ack: the cost (bytes plus messageCost per message) consumed in this generation, minus the unconsumed cost of earlier generations
 }
 
-// data is a data frame's header after its head.
+// data holds the fields of a data frame that lie between the common head and the payload.
 type data struct {
 	total, offset uint32
-	targets       []byte // n × targetSize
+	targets       []byte // the encoded recipients, targetSize bytes each
 }
 
 func appendHead(dst []byte, h head) []byte {
@@ -226,7 +226,7 @@ func parseData(b []byte) (d data, payload []byte, err error) {
 }
 
 // isPart reports whether a frame is a data frame that holds only part of a message. size is the
-// frame's length. REQUIRES: b is the frame's first dataFixed bytes, or the whole frame.
+// frame's length. REQUIRES: b is the frame's first dataFixed bytes, or the whole frame if shorter.
 func isPart(b []byte, size int) bool {
 	return len(b) == dataFixed && kind(b[0]) == kindData &&
 		size-dataHeaderSize(int(b[dataFixed-1])) < int(binary.LittleEndian.Uint32(b[headSize:]))

@@ -7,18 +7,19 @@ import (
 // inLink is the receiving end of a link.
 type inLink struct {
 	epoch      uint64 // the sender's epoch
-	generation uint32 // 0: none yet
+	generation uint32 // 0 until the sender opens the first generation
 
 	// State of the current generation. A message's cost is its length plus messageCost.
 	next          uint64 // number of the next expected frame
 	broken        bool   // a number was skipped: later frames are ignored
-	received      uint64 // payload bytes
-	ackedReceived uint64 // the value of "received" in the last ack
-	consumed      int64  // cost consumed; starts at minus the unconsumed cost of earlier generations
-	ackedConsumed int64  // the value of "consumed" in the last ack
+	received      uint64 // payload bytes received
+	ackedReceived uint64 // the count of received bytes that the last ack reported
+	consumed      int64  // cost consumed; starts negative, by the unconsumed cost of earlier generations
+	ackedConsumed int64  // the consumed cost that the last ack reported
 	partial       []byte // an incomplete message of several frames. Invariant: len < cap == its total size
 
-	// Across generations: messages delivered to the owner and not yet consumed.
+	// These fields outlive a generation. They track the messages that were delivered to the owner and
+	// are not yet consumed.
 	sizes      fifo[uint32]
 	unconsumed int64 // total cost of these messages
 	taken      int   // bytes already consumed from the oldest message
@@ -164,8 +165,8 @@ func (in *incoming) probe(from uint8, epoch uint64, c control) {
 	}
 }
 
-// consumed records bytes that the owner has consumed. They count toward the oldest messages first,
-// including messages of earlier generations.
+// consumed records bytes that the owner has consumed. The bytes count toward the oldest messages
+// first, including messages of earlier generations.
 func (in *incoming) consumed(from uint8, bytes int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

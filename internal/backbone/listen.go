@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// warnInterval is how often the log repeats that a name or a broker is still unreachable.
+// warnInterval is how often the warning about an unreachable host name or broker is repeated.
 const warnInterval = 30 * time.Second
 
 // awaitAddress waits until the host name in the listen address resolves to this machine. DNS may

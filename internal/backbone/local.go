@@ -24,7 +24,7 @@ const (
 	// readBytes is the size of one read. The server never writes more than this at once.
 	readBytes = 64 << 10
 	// batchBytes bounds the total size of the small items that are copied together for one write. A
-	// write costs two switches between goroutines, which take as long as copying 8 KiB.
+	// write costs two goroutine switches, and those take as long as copying 8 KiB.
 	batchBytes = 16 << 10
 )
 
@@ -42,18 +42,18 @@ var (
 	errProtocol     = errors.New("backbone: unexpected message from the embedded server")
 )
 
-// local is one class's connection to the embedded server, a minimal NATS client. It replaces nats.go,
+// local is a minimal NATS client: one class's connection to the embedded server. It replaces nats.go,
 // which passes outgoing messages through one extra goroutine and incoming messages through two, with
-// a copy each time. With local, the writer's goroutine writes to the server's pipe, and the reader's
-// goroutine calls the handler. A frame is copied only twice: into the server and out of it.
+// a copy each time. With this client, the writer's goroutine writes to the server's pipe, and the
+// reader's goroutine calls the handler. A frame is copied only twice: into the server and out of it.
 //
 // local speaks the client protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
 // PUB, MSG and HMSG, PING and PONG.
 type local struct {
 	c *conn
 
-	// The field "pending" buffers the items for the next write, and "line" is a buffer for a PUB line.
-	// Only the writer's goroutine uses them.
+	// l.pending buffers the items for the next write, and l.line is a buffer for a PUB line. Only the
+	// writer's goroutine uses them.
 	pending, line []byte
 	// requests is the prefix that marks a join request's line. It is nil if this connection receives no
 	// join requests.
@@ -103,7 +103,7 @@ func (l *local) run(r *bufio.Reader) {
 				return
 			case <-wait.C:
 			}
-			r, _ = l.dial() // The server logs an error; try again.
+			r, _ = l.dial() // The server logs any failure, and the loop tries again.
 		}
 	}
 }
@@ -225,12 +225,12 @@ func (l *local) read(r *bufio.Reader) error {
 func payloadSize(rest []byte) (int, error) {
 	size, err := strconv.Atoi(string(rest[bytes.LastIndexByte(rest, ' ')+1:]))
 	if err != nil || size < 0 || size > maxPayload {
-		return 0, fmt.Errorf("%w: before a payload: %q", errProtocol, rest)
+		return 0, fmt.Errorf("%w: invalid payload size in %q", errProtocol, rest)
 	}
 	return size, nil
 }
 
-// message handles a MSG that carries a frame. The argument "rest" is the remainder of the MSG line:
+// message handles a MSG that carries a frame. The last argument is the remainder of the MSG line:
 // subject, subscription id and size.
 func (l *local) message(r *bufio.Reader, rest []byte) error {
 	size, err := payloadSize(rest)

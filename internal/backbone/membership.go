@@ -39,8 +39,8 @@ const (
 	eventPeerAdded // there is a new peer
 )
 
-// membership knows which peers are up. Its goroutine owns the peers and calls PeerUp
-// and PeerDown.
+// membership tracks which peers are up. Its goroutine owns the peers' state, and calls
+// Handler.PeerUp and Handler.PeerDown.
 type membership struct {
 	b        *Backbone
 	events   chan event
@@ -49,8 +49,8 @@ type membership struct {
 	stop     chan struct{}
 	done     chan struct{}
 
-	peers        [maxBrokers]peer      // by broker number; this broker's is unused
-	paths        [maxBrokers]*peerPath // by broker number; created lazily by the method path
+	peers        [maxBrokers]peer      // by broker number; this broker's own entry is unused
+	paths        [maxBrokers]*peerPath // by broker number; m.path creates each entry on first use
 	leaving      chan struct{}
 	leaveUnacked map[uint8]bool // peers that have not answered this broker's leave
 	helloSlot    int64          // the time slot (of length helloEvery) in which all peers were last sent a hello
@@ -121,9 +121,9 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy is called while this broker is starved of CPU. It applies the longer timeouts that a broker
-// gets after it has just paused twice. They are needed because other threads may wait long for a
-// processor even while the ticks are nearly on time.
+// markBusy is called while this broker is starved of CPU. It records two pauses of this process, so
+// that the longer timeouts for a busy machine apply. Those timeouts are needed because other threads
+// may wait long for a processor even while the ticks are nearly on time.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
 		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
@@ -207,7 +207,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		m.apply(n, p.tick(now, late, m.b.config.Silence), "it is silent")
 	}
 	m.choosePaths(now, late)
-	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // The first tick in each slot.
+	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // Send hellos on the first tick of each time slot.
 		m.helloSlot = slot
 		m.hellos++
 		m.beatAll()
@@ -273,7 +273,7 @@ func (m *membership) beatAll() {
 	}
 }
 
-// hello sends a hello to one peer, with the payload "beat" attached if the peer is up. Each peer gets
+// hello sends a hello to one peer, and attaches the given payload if the peer is up. Each peer gets
 // a separate publish, so that the embedded server can report "no responders" immediately.
 func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {

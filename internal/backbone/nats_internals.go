@@ -27,17 +27,18 @@ import (
 // server, and fail if another version changes these log texts or behaviors.
 //
 //  1. serverLogger reads log texts, because no callback or event reports a closed or refused route.
-//     Without them, a killed leader would be noticed only with the next hello, up to 100 ms later.
+//     Without those texts, a killed leader would be noticed only at the next hello, up to 100 ms later.
 //     Test: TestTheServerLogsClosedAndRefusedRoutes.
 //  2. watchRoutes restarts a server that keeps a dead route, because no API call removes such a route.
 //     Test: TestDeadRegisteredRouteIsReplaced.
 //  3. watchDials finds "forgotten" brokers: the server has stopped dialing them, and doesn't report it.
 //     Test: TestPeerIsRedialedAfterStaleDNSAnswers.
-//  4. route speaks the protocol between servers, because a broker's backbone address accepts no other
-//     protocol. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
+//  4. The type route speaks NATS's server-to-server protocol, because a broker's backbone address
+//     accepts no other. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
 
-// serverLogger forwards the embedded server's log lines. Most repeat what the backbone itself logs, so
-// they get the debug level. It also watches for closed routes, which the server reports only in its log.
+// serverLogger forwards the embedded server's log lines. Most lines repeat what the backbone itself
+// logs, so they get the debug level. The logger also watches for closed routes, which the server
+// reports only in its log.
 type serverLogger struct {
 	logger    *slog.Logger
 	routeLost func()
@@ -108,8 +109,8 @@ const (
 	// paused broker that is about to be redialed looks forgotten.
 	routeCheck = 500 * time.Millisecond
 	deadChecks = 4
-	// forgottenChecks gives a busy server 5 s to dial by itself. The wait is needed because redialing
-	// closes the routes that the server has rebuilt so far.
+	// forgottenChecks is the number of checks (5 s in all) for which a busy server may dial by itself.
+	// The wait is needed because redialing closes the routes that the server has rebuilt so far.
 	forgottenChecks = 10
 	// idleRouteCheck replaces routeCheck while all peers are up.
 	idleRouteCheck = 2 * time.Second
@@ -139,7 +140,7 @@ func (b *Backbone) watchRoutes() {
 	b.watching.Go(func() { b.watchDials(ctx, forgotten) })
 	ticker := pulse.New(routeCheck)
 	defer ticker.Stop()
-	var found map[uint64]int // by route: the consecutive checks in which it was dead
+	var found map[uint64]int // by route: the number of consecutive checks in which it was dead
 	for {
 		select {
 		case <-ticker.C:
@@ -214,7 +215,7 @@ func (b *Backbone) restartEmbedded() {
 //
 // While brokers change addresses, a name may resolve to this broker or to a peer that already has a
 // route. The server closes such a connection as a duplicate and never resolves the name again. If
-// the other broker has done the same, both wait forever.
+// the named broker's server has also stopped dialing, the two brokers wait for each other forever.
 func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 	ticker := pulse.New(routeCheck)
 	defer ticker.Stop()
@@ -247,7 +248,7 @@ func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
 	for checks := 0; ; checks++ {
 		r, s := b.roster(), b.embedded()
 		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
-			return false, nil // The peer is the side that dials, or is connected directly.
+			return false, nil // Either the peer is responsible for dialing, or it is already connected directly.
 		}
 		if checks == forgottenChecks {
 			return true, nil

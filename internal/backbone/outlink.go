@@ -20,14 +20,14 @@ type outLink struct {
 	epoch        uint64    // the peer's epoch (the id of its process), while the peer is up
 	closed       time.Time // when the link entered linkOpening; kept across failed generations
 
-	// A generation of a link lasts until the link breaks. State of the current generation:
+	// A generation of a link lasts until the link breaks. These fields describe the current generation.
 	generation uint32
-	used       bool   // a message was accepted
+	used       bool   // whether any message was accepted
 	accepted   uint64 // number of the last frame that was accepted
 	written    uint64 // number of the last frame that went to the writer
 	sent       uint64 // payload bytes that went to the writer
 	received   uint64 // payload bytes that have arrived. Invariant: received <= sent
-	cost       int64  // total cost of the accepted messages
+	cost       int64  // total cost of the accepted messages; a message costs its length plus messageCost
 	consumed   int64  // cost of messages consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
 
@@ -250,7 +250,7 @@ func (o *outgoing) sendOpen(n uint8, l *outLink) {
 }
 
 // request writes a control frame after the data written so far. If the receiver is not connected,
-// noResponders reports that at once.
+// NATS says so at once (see conn.noResponders).
 func (o *outgoing) request(n uint8, k kind, c control) {
 	o.w.ordered(item{
 		subject: o.b.subject(o.class, 1<<n), to: 1 << n, reply: o.b.noRespondersReply(o.class, n),
@@ -318,8 +318,8 @@ func (o *outgoing) reopen(n uint8) {
 	}
 }
 
-// takeWritable reports whether Handler.LinkWritable must be called now. That is the case once after
-// a refusal, when half of the window is free. REQUIRES: mu held.
+// takeWritable reports whether Handler.LinkWritable must be called now. After a refused message, it
+// returns true one time, as soon as half of the window is free. REQUIRES: mu held.
 func (o *outgoing) takeWritable(l *outLink) bool {
 	owes := l.writableDue && !l.awaitsReopen && l.cost-l.consumed <= int64(o.b.config.Window/2)
 	if owes {
@@ -336,9 +336,10 @@ const (
 	lostAfter   = 2 * time.Second        // end the generation if probes go unanswered for this long
 )
 
-// tick repeats the requests to open links, and probes receivers that do not ack. It ends a link's
-// generation if the probes go unanswered for lostAfter. The argument "late" is how long this process
-// was paused; that time does not count toward timeouts. tick reports whether an ack is outstanding.
+// tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
+// ends a link's generation if the probes go unanswered for lostAfter. The duration argument is how
+// long this process was paused since the last tick, if at all; that time does not count toward
+// timeouts. tick reports whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	var lost []uint8
 	o.mu.Lock()

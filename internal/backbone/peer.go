@@ -11,8 +11,8 @@ const retireFor = 5 * time.Second
 // busy machine, waiting for a slow peer is cheaper than marking it as down.
 const busySilenceFactor = 3
 
-// peer tracks the liveness of another broker's process. It is pure: time is an argument, and each
-// method returns the resulting change.
+// peer tracks the liveness of another broker's process. It reads no clock and does no I/O: its
+// methods take the time as an argument, and return the resulting change.
 type peer struct {
 	up          bool
 	epoch       uint64 // while up: the epoch of the process that hears this broker
@@ -53,8 +53,8 @@ func (p *peer) retire(epoch uint64, now time.Time) {
 	p.retired = append(kept, retirement{epoch, now.Add(retireFor)})
 }
 
-// hello handles a hello of the peer. hearsUs is whether the peer hears this broker's
-// epoch.
+// hello handles a hello from the peer. hearsUs is true if the hello echoes this broker's epoch, which
+// shows that the peer hears this broker.
 func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) change {
 	if p.isRetired(epoch, now) {
 		return change{}
@@ -74,7 +74,7 @@ func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) cha
 		p.up, p.epoch, p.incarnation, p.heardAt = true, epoch, incarnation, now
 		return change{down: replaced, up: true, answer: true}
 	case p.up && epoch == p.epoch:
-		// The peer no longer hears this broker: messages may be lost, and it has reset its links.
+		// The peer no longer hears this broker. Messages may be lost, and the peer has reset its links.
 		p.up = false
 		return change{down: true, answer: true}
 	}
@@ -101,7 +101,8 @@ func (p *peer) unreachable() change {
 	return change{down: down}
 }
 
-// tick detects a silent peer. The argument "late" is how long this process was paused.
+// tick detects a silent peer. The second argument is how long this process was paused since the
+// last tick, if at all.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)
 	if late > 0 {

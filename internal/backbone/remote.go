@@ -56,9 +56,9 @@ func (c Config) remoteTLS() []nats.Option {
 	)}
 }
 
-// unreachable returns a handler that logs connection errors. It logs a new error at once, and a
-// repeated error once a minute. Only one class logs, since all use the same servers and credentials.
-// nats.go calls the handler on one goroutine.
+// unreachable returns a handler that logs connection errors. The handler logs a new error at once,
+// and a repeated error once a minute. Only the handler of one class logs, since all classes use the
+// same servers and credentials. nats.go calls the handler on one goroutine.
 func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 	last, warned := "", time.Time{}
 	return func(_ *nats.Conn, err error) {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// roster is an immutable snapshot of the cluster's brokers. A join or removal creates a new one, so
-// senders and receivers can look up peers without a lock.
+// roster is an immutable snapshot of the cluster's brokers. A join or removal creates a new roster,
+// so senders and receivers can look up peers without a lock.
 type roster struct {
 	numbers map[string]uint8 // every broker's number, by name
 	others  []uint8          // the peers' numbers, in order
@@ -91,7 +91,7 @@ func pairOf(c Config, other string) uint64 {
 
 // AddPeer adds a broker. A joined broker needs a free slot from len(Config.Founders) to 63; a
 // founder that comes back needs its original slot. Calling AddPeer again with the same name and
-// slot changes the address. It does not block. Errors wrap ErrConfig.
+// slot changes the address. AddPeer does not block. Errors wrap ErrConfig.
 func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	b.joining.Lock()
 	defer b.joining.Unlock()
@@ -102,7 +102,7 @@ func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	case founder && int(slot) != own:
 		return fmt.Errorf("%w: %s is a founder: its slot is %d, not %d", ErrConfig, name, own, slot)
 	case !founder && (int(slot) < len(b.config.Founders) || slot >= maxBrokers):
-		return fmt.Errorf("%w: slot %d of %s: %d to %d are for joined brokers", ErrConfig, slot, name, len(b.config.Founders), maxBrokers-1)
+		return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", ErrConfig, slot, name, len(b.config.Founders), maxBrokers-1)
 	case known && before != slot:
 		return fmt.Errorf("%w: %s has slot %d, not %d", ErrConfig, name, before, slot)
 	case !known && (r.has(slot) || slot == b.self):
@@ -130,7 +130,7 @@ func (b *Backbone) RemovePeer(name string) {
 	}
 }
 
-// removal represents a call of RemovePeer. The call waits until the channel "forgotten" is closed.
+// removal represents a call of RemovePeer. The call waits until the removal's channel is closed.
 type removal struct {
 	name      string
 	forgotten chan struct{}

@@ -26,8 +26,8 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 	if err != nil {
 		return nil, nil, err
 	}
-	// Check the address first: the server reports an address in use only in its log, after it has
-	// started.
+	// Check the address first. If the address is already in use, the server reports that only in its
+	// log, and only after it has started.
 	if err := tryListening(c.Listen); err != nil {
 		return nil, nil, err
 	}
@@ -84,8 +84,8 @@ func serverOptions(c Config) (*server.Options, error) {
 			// Gossip would add routes that bypass the operator's addresses. To prevent that, all servers
 			// advertise the same address. Each server treats that address as its own, and does not dial it.
 			Advertise: "127.0.0.1:1",
-			// One pooled connection for the default account, which carries
-			// nothing, and one for each class.
+			// Each pair of servers has one pooled connection for the default account, which carries
+			// no traffic. In addition, each class has a connection of its own.
 			PoolSize:     1,
 			PingInterval: 1500 * time.Millisecond, MaxPingsOut: 1,
 			WriteDeadline: time.Second, WriteTimeout: server.WriteTimeoutPolicyClose,

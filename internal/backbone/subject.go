@@ -94,8 +94,8 @@ func (s *subjects) noRespondersReply(c Class, n uint8) string {
 
 func (s *subjects) noRespondersSubject(c Class) string { return s.noRespondersOf(c, "*") }
 
-// noRespondersOf returns a reply subject for "no responders". Its class token differs from the token
-// of messages, so that the subject matches no set of brokers.
+// noRespondersOf returns a reply subject for "no responders". Its class token differs from the one
+// in the subjects of ordinary messages, so that no broker's subscription for messages matches it.
 func (s *subjects) noRespondersOf(c Class, n string) string {
 	return s.prefix[c] + "-nobody." + strconv.FormatUint(s.epoch, 16) + "." + n
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// BCC keys are kept in a section of their own, which release 0.2.0 skips. If the keys stayed in the
-// messages' contents, that release would restore them and send them to consumers.
+// BCC keys are kept in a section of their own, which MirrorMQ 0.2.0 skips. If the keys stayed in the
+// messages' contents, that version would restore them and send them to consumers.
 
 // CutBCC removes the BCC keys from the message's content, and returns them.
 func (m *Message) CutBCC() (keys entry.Keys) {
@@ -20,8 +20,8 @@ func (m *Message) CutBCC() (keys entry.Keys) {
 	return keys
 }
 
-// splitBCC returns encoded messages without their BCC keys, and the section with those keys.
-// REQUIRES: cutMessage accepts the messages.
+// splitBCC returns the encoded messages without their BCC keys, and a section that holds those keys.
+// REQUIRES: the messages are well formed, so that cutMessage can decode them.
 func splitBCC(encoded []byte) (messages, section []byte) {
 	var m Message
 	for len(encoded) > 0 {

@@ -27,6 +27,6 @@
 // Messages refer to queues by their ids in the topology. If the topology lacks an id, that queue
 // was deleted during the backup. Content is an encoded entry.Content without BCC keys.
 //
-// Later releases can read this version. A new kind, flag or head field needs a new version only if
-// readers must not ignore it. Readers may skip kinds from 128 on.
+// Later releases can read this format version. A new kind, flag or head field needs a new format
+// version only if readers must not ignore it. Readers may skip sections whose kind is 128 or higher.
 package backup

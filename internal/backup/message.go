@@ -18,7 +18,7 @@ type Message struct {
 // Copy is a message's state in one queue.
 type Copy struct {
 	Queue      entry.QueueID
-	Deliveries uint32 // how often it was requeued
+	Deliveries uint32 // how often the message was requeued
 	// Redelivered is true if the message may have been delivered before. Dropped is true if it is
 	// waiting to be dead-lettered.
 	Redelivered, Dropped bool

@@ -18,7 +18,7 @@ type Reader struct {
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
-	bcc      []byte // their BCC keys, if any
+	bcc      []byte // the BCC keys of those messages, if any
 	counts   counts
 	err      error // sticky error for Next
 }
@@ -82,8 +82,8 @@ func (r *Reader) Next(m *Message) error {
 	return nil
 }
 
-// next returns the next section of a kind that readers must not skip. It stores any BCC keys that
-// precede that section.
+// next returns the next section that is not optional, that is, whose kind is below kindsToSkip. It
+// stores any BCC keys that precede that section.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
 		if k == kindBCC {
@@ -105,7 +105,7 @@ func (r *Reader) take(k kind, payload []byte) {
 	case kindEnd:
 		r.err = r.end(payload)
 	default:
-		r.err = r.sections.damaged(r.sections.at, fmt.Sprintf("preceded by a section of kind %d", k))
+		r.err = r.sections.damaged(r.sections.at, fmt.Sprintf("preceded by an unexpected section of kind %d", k))
 	}
 }
 

@@ -15,7 +15,7 @@ const (
 	backupVersion = 1
 	// sectionBytes is the target size of a section. A single message may exceed it.
 	sectionBytes = 512 << 10
-	// headBytes is the size of a section's head without its sum.
+	// headBytes is the size of a section's head without its checksum.
 	headBytes = 5
 	sumBytes  = 4
 )
@@ -29,7 +29,7 @@ const (
 	kindMessages kind = 3
 	kindEnd      kind = 4
 	kindBroken   kind = 5
-	// kindsToSkip is the lowest kind that a reader may skip.
+	// kindsToSkip is the lowest kind of the optional sections, which a reader may skip.
 	kindsToSkip kind = 128
 	kindBCC     kind = 128
 )
@@ -117,7 +117,7 @@ func (r *sectionReader) next() (kind, []byte, error) {
 	}
 	r.sum = crc32.Update(r.sum, castagnoli, r.head[:headBytes])
 	if binary.LittleEndian.Uint32(r.head[headBytes:]) != r.sum {
-		return 0, nil, r.damaged(start, "the head of a section")
+		return 0, nil, r.damaged(start, "wrong checksum for the head of a section")
 	}
 	size := int64(binary.LittleEndian.Uint32(r.head[1:]))
 	// Grow the buffer as bytes arrive, so that a bogus length allocates nothing.
@@ -133,7 +133,7 @@ func (r *sectionReader) next() (kind, []byte, error) {
 	payload, sum := r.payload.Bytes()[:size], r.payload.Bytes()[size:]
 	r.sum = crc32.Update(r.sum, castagnoli, payload)
 	if binary.LittleEndian.Uint32(sum) != r.sum {
-		return 0, nil, r.damaged(start+headBytes+sumBytes, fmt.Sprintf("the next %d bytes", size))
+		return 0, nil, r.damaged(start+headBytes+sumBytes, fmt.Sprintf("wrong checksum for the next %d bytes", size))
 	}
 	return kind(r.head[0]), payload, nil
 }

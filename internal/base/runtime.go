@@ -9,7 +9,7 @@ import (
 type Runtime struct {
 	// Context ends when the broker stops.
 	Context context.Context
-	// Spawn runs a function on a new goroutine. When the broker stops, it waits for that goroutine. Once
+	// Spawn runs a function on a new goroutine. The broker waits for that goroutine when it stops. Once
 	// the broker is stopping, Spawn runs nothing and returns false.
 	Spawn func(func()) bool
 	// ReadFailed is called when a read from the log fails.

@@ -24,7 +24,7 @@ type pair struct {
 	certificate *tls.Certificate
 	chain       []*x509.Certificate // the certificate, then its issuers
 	authorities *x509.CertPool
-	roots       []*x509.Certificate // the certificates in authorities
+	roots       []*x509.Certificate // the same certificates as in the pool above, as a list
 }
 
 // maxFile is the maximum size of a file in bytes. A system's whole CA bundle takes 250 KB.
@@ -36,7 +36,7 @@ type Validity struct {
 	Start, End time.Time
 }
 
-// wrap wraps err with the purpose of the files.
+// wrap prefixes err with the purpose of the files (Config.Use).
 func (c Config) wrap(err error) error { return fmt.Errorf("tls for %s: %w", c.Use, err) }
 
 func read(f Files) (contents, error) {
@@ -247,7 +247,8 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 }
 
 // inOrder sorts certificates as TLS sends them: the key's certificate, then its issuer, and so on.
-// The remaining certificates follow, because both certificates of a cross-signed issuer are useful.
+// The remaining certificates follow, because a cross-signed issuer has two certificates, and both
+// are useful.
 // It returns nil if no certificate matches the key.
 func inOrder(list []*x509.Certificate, key crypto.Signer) []*x509.Certificate {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })

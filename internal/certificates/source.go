@@ -43,8 +43,8 @@ type Config struct {
 	Self  string
 	// Joined returns the current hosts of brokers that joined later. It may be nil.
 	Joined func() []string
-	// If Guests is set, brokers on unknown hosts may connect; they must also know a secret. Outgoing
-	// connections still require a known host.
+	// If Guests is set, brokers on unknown hosts may connect, provided that they also know the cluster's
+	// secret. Outgoing connections still require a known host.
 	Guests bool
 	// Logger reports changed, invalid and expiring files. Required.
 	Logger *slog.Logger
@@ -106,8 +106,8 @@ func (s *Source) Reload() error {
 	return err
 }
 
-// poll loads changed files. It logs invalid files once. Because a write may be in progress, it logs
-// them only if two polls in a row see the same contents.
+// poll loads changed files. If the files are invalid, it logs one error. Because a write may be in
+// progress, it logs that error only after two polls in a row have seen the same invalid contents.
 func (s *Source) poll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

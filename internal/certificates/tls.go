@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Listener returns the TLS configuration for a server. If verify is set and there is a CA, clients
-// must present a certificate that the CA has signed.
+// Listener returns the TLS configuration for a server. If the argument is true and there is a CA,
+// clients must present a certificate that the CA has signed.
 func (s *Source) Listener(verify bool) *tls.Config {
 	var mu sync.Mutex
 	var made *tls.Config
@@ -54,8 +54,8 @@ func (s *Source) link(verify func(tls.ConnectionState) error) *tls.Config {
 		SessionTicketsDisabled: true,
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificate(), nil },
 		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return s.Certificate(), nil },
-		// crypto/tls can only verify against a fixed set of authorities, so VerifyConnection verifies
-		// instead, at both ends.
+		// crypto/tls can only verify against a fixed set of authorities, but ours can be reloaded. So
+		// VerifyConnection does the verification instead, at both ends.
 		InsecureSkipVerify: true,
 		VerifyConnection:   verify,
 	}

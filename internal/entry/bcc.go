@@ -1,8 +1,8 @@
 package entry
 
-// bccMark is the prefix of the properties field if a content has BCC keys. A client's properties
-// never begin with these bytes: they would announce a second word of property flags, which brokers
-// refuse.
+// bccMark is the prefix of the properties field if a Content has BCC keys. A client's properties
+// never begin with these bytes. In AMQP the bytes would announce a second word of property flags,
+// and brokers refuse such properties.
 const bccMark = "\x00\x01"
 
 // Keys is an encoded list of routing keys, each preceded by its length as a uvarint.

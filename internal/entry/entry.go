@@ -1,7 +1,7 @@
 // Package entry holds the ids and small formats that all parts of the broker share: groups,
 // positions, queues, messages and references to their bodies. It only compares, encodes and prints
-// them. It imports no other package of this module, so queue, log, replicate and elect can share
-// these types without importing one another.
+// them. It imports no other package of this module, so the packages queue, log, replicate and elect
+// can share these types without importing one another.
 package entry
 
 import (
@@ -71,7 +71,7 @@ func (p Position) Compare(q Position) int {
 	return cmp.Compare(p.Index, q.Index)
 }
 
-// String prints term/index.
+// String formats the position as term/index.
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Term, p.Index) }
 
 // Entry is one raft entry, in the form that the packages replicate and log exchange.
@@ -83,8 +83,8 @@ type Entry struct {
 	Payload []byte
 }
 
-// HardState is the raft state that must survive a restart. Commit is advisory: after a crash, an
-// older value may be found.
+// HardState is the raft state that must survive a restart. Commit is advisory: after a crash, the
+// stored value may be older than the last one that was set.
 type HardState struct{ Term, Vote, Commit uint64 }
 
 // Ref locates a message's Content. The content has Size bytes, and starts at Offset in the payload of

@@ -64,7 +64,7 @@ type Totals struct {
 	BytesIn, BytesOut uint64 // traffic of all connections, including closed ones
 
 	Duplicates uint64 // publishes recognised as duplicates
-	TooOld     uint64 // publishes refused because their sequence was too far below the producer's highest
+	TooOld     uint64 // publishes refused because their sequence number was too far below the producer's highest one
 
 	ConnectionsOpened, ConnectionsClosed          uint64
 	ChannelsOpened, ChannelsClosed                uint64

@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// Ports are chosen below the ephemeral range. An ephemeral port could be assigned to an outgoing
-// connection before the process listens on it.
+// Ports are chosen below the ephemeral range. The kernel could give an ephemeral port to an outgoing
+// connection before the process has started to listen on that port.
 const (
 	lowest, highest = 10_000, 32_000
 	tries           = 1000

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// chunkRows is the number of rows after which the next change starts a new chunk.
+// chunkRows limits a chunk: once it has this many rows, the next changed row starts a new chunk.
 const chunkRows = 60
 
 // chunkSize is the approximate overhead of a chunk, in bytes.
@@ -95,7 +95,7 @@ func (p *part) size() (size int) {
 	return size
 }
 
-// each calls fn for each row, starting at the tick "from". fn must not keep the row.
+// each calls fn for each row, starting at the given tick. fn must not keep the row.
 func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	row := make([]uint64, len(p.last))
 	for i := range p.chunks {

@@ -3,7 +3,7 @@ package httpapi
 // Browsed lists messages without delivering them. It is a MirrorMQ extension.
 type Browsed struct {
 	Messages []BrowsedMessage `json:"messages"`
-	Looked   int              `json:"looked_at"` // how many messages were compared
+	Looked   int              `json:"looked_at"` // how many messages were examined
 	Next     *string          `json:"next"`      // value of "after" for the next request; null at the end
 }
 
@@ -14,7 +14,7 @@ type BrowsedMessage struct {
 	State       string `json:"state"` // "ready" or "unacknowledged"
 	Redelivered bool   `json:"redelivered"`
 	Deliveries  uint32 `json:"delivery_count"`
-	Age         *int64 `json:"age"` // ms; null if it is not known
+	Age         *int64 `json:"age"` // in milliseconds; null if unknown
 	Exchange    string `json:"exchange"`
 	RoutingKey  string `json:"routing_key"`
 	Properties  any    `json:"properties"`

@@ -5,7 +5,7 @@ import "strings"
 // initialisms are the words that Go writes in capitals.
 var initialisms = map[string]string{"id": "ID"}
 
-// overrides lists the names that the function "public" does not convert by its usual rule.
+// overrides maps a name in the specification to its Go name, where the usual conversion is wrong.
 var overrides = map[string]string{
 	"nowait":   "NoWait",
 	"reserved": "ClusterID", // the last property, which AMQP 0-8 and RabbitMQ call cluster-id

@@ -9,7 +9,7 @@ import (
 // Properties with its codec.
 func (w *writer) properties(c class) error {
 	if len(c.Fields) > 15 {
-		return fmt.Errorf("%d properties don't fit one short of flags", len(c.Fields))
+		return fmt.Errorf("the flags of %d properties don't fit into one 16-bit word", len(c.Fields))
 	}
 	w.line("// The flags of the properties of class %s.\nconst (", c.Name)
 	for i, f := range c.Fields {
@@ -49,7 +49,7 @@ func (w *writer) properties(c class) error {
 			"shortstr": "m.%s != \"\"", "octet": "m.%s != 0", "table": "len(m.%s) > 0", "timestamp": "!m.%s.IsZero()",
 		}[f.Type]
 		if zero == "" {
-			return fmt.Errorf("%s: no property can be a %s", f.Name, f.Type)
+			return fmt.Errorf("property %s has the unsupported type %s", f.Name, f.Type)
 		}
 		w.line("if "+zero+" { flags |= Flag%[1]s }", public(f.Name))
 	}

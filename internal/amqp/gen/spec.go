@@ -47,7 +47,7 @@ type method struct {
 type field struct {
 	Name     string `xml:"name,attr"`
 	Domain   string `xml:"domain,attr"`
-	Type     string `xml:"type,attr"` // an elementary type, once the spec is complete
+	Type     string `xml:"type,attr"` // always an elementary type after spec.complete has run
 	Reserved bool   `xml:"reserved,attr"`
 }
 
