@@ -9,7 +9,7 @@ type batch struct {
 	bytes []byte // the records with their length prefixes, as they are written
 	rolls []roll // the segments that this batch begins
 
-	// The position of the next record. It carries over to the next batch.
+	// These fields hold the position of the next record. The position carries over to the next batch.
 	segment  uint32 // segment.id
 	first    uint64 // segment.first: the sequence number of the segment's first record
 	offset   int64

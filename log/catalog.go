@@ -18,8 +18,8 @@ type catalog struct {
 	disk     int64      // bytes of all segments
 	live     int64      // bytes of records that compaction keeps
 	entries  int64
-	// The field "front" is the sequence number at which the log begins: the segments before it are
-	// dropped. The value comes from the newest record of kindFront.
+	// The log begins at this sequence number: the segments before it are dropped. The value comes from
+	// the newest record of kindFront.
 	front uint64
 }
 
@@ -36,7 +36,7 @@ func (c *catalog) group(id entry.GroupID) *group {
 	return g
 }
 
-// known returns the group with the given id, or nil if the log has no data for it.
+// The method "known" returns the group with the given id, or nil if the log has no data for it.
 func (c *catalog) known(id entry.GroupID) *group {
 	if g := c.groups[id]; g != nil && g.known {
 		return g
@@ -65,7 +65,7 @@ func (c *catalog) segment(id uint32) *segment {
 	return nil
 }
 
-// grow adds a record to the size of the newest segment and returns its sequence.
+// grow adds the size of a record to the newest segment, and returns the record's sequence number.
 func (c *catalog) grow(r record) (sequence uint64) {
 	s := c.tail()
 	s.count++
@@ -86,16 +86,16 @@ func (c *catalog) apply(r record) {
 		}
 		g.known = true
 		if r.kind == kindEntry {
-			// An entry discards the group's entries from its own index on, but only those above the floor
-			// (the position of the group's checkpoint). Up to the floor, it replaces only the entry with
-			// the same index. That is enough: every later index up to the floor has a newer record of its
-			// own, and that record replaces the outdated entry.
+			// A new entry discards the group's entries from its own index on, but only those above the floor
+			// (the position of the group's checkpoint). At or below the floor, the new entry replaces only the
+			// entry with the same index. That is enough: for every later index up to the floor, a newer record
+			// follows in the log and replaces the outdated entry.
 			c.discard(g, max(r.index, g.floor.Index+1))
 		}
 		c.place(g, r, s)
 	case kindRefill:
-		// A refilled entry comes from another broker and is committed. So only Forget discards it; a
-		// checkpoint that replaces the group's log does not.
+		// A refilled entry (see Log.Refill) comes from another broker and is committed. So only Forget
+		// discards it. It survives a checkpoint that replaces the group's log.
 		g := c.group(r.group)
 		switch {
 		case sequence < forgottenBefore(g.replaced):
@@ -140,7 +140,8 @@ func (c *catalog) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	return 0
 }
 
-// place records that one of the group's own (not refilled) entries is stored as record r in s.
+// place records that an entry is stored as record r in s. The entry is one of the group's own
+// entries, not a refilled one.
 func (c *catalog) place(g *group, r record, s *segment) {
 	c.put(&g.places, r, s)
 	if r.index > g.floor.Index {
@@ -218,7 +219,7 @@ func (c *catalog) raiseFloor(g *group, at entry.Position) {
 }
 
 // due reports whether the oldest segment should be compacted. Compaction must keep c.disk at or
-// below 2 × c.live + slack. To keep that promise, it begins before c.disk reaches that size.
+// below 2 × c.live + slack, so it begins before c.disk reaches that size.
 func (c *catalog) due(slack int64) bool {
 	if len(c.segments) < 2 {
 		return false

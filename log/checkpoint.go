@@ -44,9 +44,9 @@ func checkpointName(g entry.GroupID, at entry.Position) string {
 // up to it are no longer replayed. Checkpoint blocks on the write callback and on the disk, so call
 // it from a background goroutine.
 //
-// A checkpoint beyond the log's last entry, or with another term than the entry at its
-// index, replaces the group's log:
-//  1. The group's entries above its commit are discarded.
+// A checkpoint replaces the group's log if its index is beyond the log's last entry, or if its term
+// differs from the term of the entry at that index. In that case:
+//  1. The group's entries above its commit index are discarded.
 //  2. The entries that Refill has written join the group.
 //  3. The caller must call ReleaseExcept afterwards.
 //
@@ -77,7 +77,7 @@ func (l *Log) Checkpoint(id entry.GroupID, at entry.Position, write func(io.Writ
 	return l.removeCheckpoints(id, c.path)
 }
 
-// advanceFloor completes a checkpoint that continues the group's log.
+// advanceFloor completes a checkpoint that continues the group's log instead of replacing it.
 func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	// Entries below the checkpoint must be durable first. Otherwise a power failure could
 	// lose them while the checkpoint hides the loss.
@@ -98,13 +98,13 @@ func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 }
 
 // replaceLog completes a checkpoint that replaces the group's log. It blocks compaction meanwhile.
-// If compaction copied a replaced entry, the copy would get a sequence number that the replacement
-// does not cover, and the entry would reappear at the next Open.
+// A replacement covers only the records before a certain sequence number. If compaction copied a
+// replaced entry, the copy would get a later number, and the entry would reappear at the next Open.
 func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	l.compactor.compacting.Lock()
 	defer l.compactor.compacting.Unlock()
 	continues := false
-	err := l.writer.do(&task{run: func() (err error) { // after all earlier appends
+	err := l.writer.do(&task{run: func() (err error) { // The task runs after all earlier appends.
 		c.replaced, continues, err = l.replacementFor(c.group, c.at)
 		return err
 	}})
@@ -127,8 +127,8 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	}})
 }
 
-// replacementFor decides whether a checkpoint at a position continues the group's log. If it does
-// not, the last element of the result "replaced" describes the records that this checkpoint
+// replacementFor decides whether a checkpoint at a position continues the group's log. If the
+// checkpoint does not, the last element of the returned list describes the records that it
 // replaces. The other elements are earlier replacements. Each checkpoint repeats an earlier
 // replacement as long as the replaced records may still be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
@@ -139,7 +139,7 @@ func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []re
 		g = newGroup(id)
 	}
 	if at.Index < g.floor.Index || at.Index == g.floor.Index && at != g.floor {
-		return nil, false, fmt.Errorf("log: checkpoint of group %d at %v lies behind its floor %v", id, at, g.floor)
+		return nil, false, fmt.Errorf("log: checkpoint of group %d at %v is behind the group's floor %v", id, at, g.floor)
 	}
 	from := uint64(math.MaxUint64)
 	if term, ok := g.term(at.Index); ok && term == at.Term {
@@ -181,7 +181,8 @@ func (c *checkpoint) finish(files files, out *checksumWriter) error {
 	return files.syncDir(filepath.Dir(c.path))
 }
 
-// rename is like finish, but does not make the new name durable. On error it has no effect.
+// rename is like finish, but does not make the new name durable. After an error, the checkpoint has
+// no effect.
 func (c *checkpoint) rename(files files, out *checksumWriter) error {
 	err := c.encodeTail(out)
 	if err == nil {
@@ -351,9 +352,9 @@ func (l *Log) removeCheckpoints(id entry.GroupID, keep string) error {
 }
 
 // loadCheckpoints sets each group's floor from its newest valid checkpoint. It skips a damaged
-// checkpoint. That is safe: if the log needs the checkpoint, loading the log later reports a missing
-// entry. But that later check would not notice the loss of a checkpoint that Forget wrote, so damage
-// to such a checkpoint is an error.
+// checkpoint. That is safe: if the log needs the checkpoint, the later step that loads the segments
+// reports a missing entry. But that step would not notice the loss of a checkpoint that Forget wrote,
+// so damage to such a checkpoint is an error.
 func (r *recovery) loadCheckpoints() error {
 	names, err := os.ReadDir(filepath.Join(r.dir, checkpointsName))
 	if err != nil {

@@ -20,8 +20,8 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	if rolled {
 		// Without this sync, a power failure could lose a new segment's name, and with it all its
 		// records. The sync must finish before the compactor can save the previous segment's side index
-		// (the file that lists that segment's records). Open treats a side index without a later segment
-		// as proof that segments are missing.
+		// (the file that lists that segment's records). The reason is that Open treats a side index without
+		// a later segment as proof that segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -38,7 +38,8 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 }
 
 // write writes the batch, with one system call for each segment. It seals a full segment before it
-// creates the next one, so that only the newest segment can have a torn tail.
+// creates the next one, so that only the newest segment can end in a partly written record (a torn
+// tail).
 func (w *writer) write() error {
 	from := 0
 	for _, next := range w.batch.rolls {
@@ -66,7 +67,7 @@ func (w *writer) write() error {
 	return w.preallocate()
 }
 
-// openTail opens or creates the newest segment. Its records end at the offset "written".
+// openTail opens or creates the newest segment. The segment's records end at the given offset.
 func (w *writer) openTail(path string, written int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, filePerms)
 	if err != nil {
@@ -173,7 +174,7 @@ func (w *writer) reset() {
 }
 
 // finish writes the deferred commit indexes, and a record of kindSynced after the last batch. That
-// record lets Open distinguish damage to the batch from a torn tail.
+// record shows that the batch was synced, so Open can distinguish damage to the batch from a torn tail.
 func (w *writer) finish() {
 	defer func() { _ = w.tail.Close() }() // The file is still open only if the log has failed.
 	if w.log.failure.get() != nil {

@@ -15,14 +15,14 @@ const (
 	// maxUnsaved bounds the number of side indexes that wait to be written. A side index is a file
 	// that lists the records of one sealed segment.
 	maxUnsaved = 64
-	// pieceBytes is how much compaction copies with one group commit. It is small, so that it barely
-	// delays the appends in the same commit.
+	// pieceBytes is the number of bytes that compaction copies in one group commit. The number is small,
+	// so that the copying barely delays the appends in the same commit.
 	pieceBytes = 256 << 10
 	// nearBoundPieceBytes replaces pieceBytes while disk usage is close to its bound, which is twice
 	// the live bytes plus Options.SlackBytes. Batches of appends are then limited to
 	// nearBoundBatchBytes, so that compaction outpaces the appends.
 	nearBoundPieceBytes = 2 << 20
-	// maxDrop bounds the segments that are dropped at once.
+	// maxDrop limits the number of segments that are dropped at once.
 	maxDrop = 64
 	// maxStall limits how long a group commit waits for compaction while disk usage is
 	// above its bound.
@@ -34,16 +34,16 @@ const (
 // segment.
 //
 // It always drops segments oldest first, for three reasons. First, tidwall/wal tolerates missing
-// segments at the front. Second, a record never outlives a later record that discards it. Third, a
-// segment that is missing anywhere but at the front is then known to be damage.
+// segments at the front. Second, a discarded record never outlives the later record that discarded
+// it. Third, if a segment is missing anywhere but at the front, the log is known to be damaged.
 type compactor struct {
 	log       *Log
-	wake      chan struct{} // cap 1
+	wake      chan struct{} // capacity 1
 	quit      chan struct{}
 	done      chan struct{}
 	nearBound atomic.Bool   // disk usage is close to its bound: the writer keeps batches small
 	overBound atomic.Bool   // disk usage is above its bound: the writer delays batches briefly
-	relieved  chan struct{} // cap 1: overBound has become false
+	relieved  chan struct{} // capacity 1; signals that overBound has become false
 
 	// compacting is held while a segment is compacted, and while a checkpoint replaces
 	// a group's log.

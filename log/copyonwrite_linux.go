@@ -10,9 +10,9 @@ import (
 // noCopyOnWrite is FS_NOCOW_FL of linux/fs.h.
 const noCopyOnWrite = 0x00800000
 
-// avoidCopyOnWrite turns off btrfs' copy-on-write for new files in dir. Otherwise overwriting
-// preallocated bytes takes new space, and acks can't be written on a full disk. Turning it off also
-// turns off btrfs' checksums, but records have their own checksums.
+// avoidCopyOnWrite turns off btrfs' copy-on-write for new files in dir. With copy-on-write,
+// overwriting preallocated bytes takes new space, so acks can't be written on a full disk. Turning
+// copy-on-write off also turns off btrfs' checksums, but records have their own checksums.
 func avoidCopyOnWrite(dir string) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil || stat.Type != unix.BTRFS_SUPER_MAGIC {

@@ -16,12 +16,12 @@ type Summary struct {
 	// InUse is set if a broker has the log open.
 	InUse bool
 	// Group is the highest group id that Describe found, or -1. It finds groups by their checkpoints;
-	// a clean stop leaves one for each group.
+	// a clean shutdown leaves a checkpoint for each group.
 	Group int
 	Bytes int64 // on disk
 }
 
-// errStop ends an Inspect early.
+// errStop makes Inspect return early.
 var errStop = errors.New("stop")
 
 // Describe summarizes the log in dir, if there is one, and changes nothing. It reads very little of

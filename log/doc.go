@@ -2,8 +2,8 @@
 // pending appends of all of them. It owns the data directory: the segments (in the format of
 // tidwall/wal), their side indexes, the checkpoints, the incarnation and the lock.
 //
-// Package raftgroup appends and reads entries for package replicate, and makes
-// checkpoints. Package bodies reads message bodies. Package snapshot copies live entries
+// The package raftgroup appends and reads entries on behalf of the package replicate, and writes
+// checkpoints. The package "bodies" reads message bodies. The package "snapshot" copies live entries
 // from one broker's log to another's (refill.go).
 //
 // # Terms
@@ -11,10 +11,10 @@
 //	entry        a raft entry, identified by (group, index) and not by its place in a segment
 //	floor        the position of a group's checkpoint. Entries up to it are not replayed, and
 //	             the log keeps them only while they are live
-//	live         said of an entry that is above the floor, or that is not released because the
+//	live         an entry is live if it is above the floor, or if it is not released because the
 //	             state machine still needs its body
 //	sequence     the number of a record, counted over all groups and segments
-//	sealed       said of a segment that is full and is no longer written
+//	sealed       a segment is sealed once it is full and is no longer written
 //	group commit one write and one fsync for all pending appends
 //
 // # Life of an entry
@@ -31,15 +31,15 @@
 //	DIR/lock                                      flock, held while open
 //	DIR/incarnation                               16 hexadecimal digits
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
-//	DIR/wal/spare-N                               files of dropped segments, for new ones to overwrite
+//	DIR/wal/spare-N                               files of dropped segments, reused for new segments
 //	DIR/wal/spare-start, spare-release            space reserved for a full disk (reserve.go)
 //	DIR/index/%020d                               side index of the sealed segment of that name
 //	DIR/checkpoints/GROUP-INDEX-TERM.checkpoint   a group's state at a position
 //
 // # Record
 //
-// A segment has tidwall/wal's binary format: each record follows its length, a uvarint, and there
-// are no gaps. A record has this layout, with little-endian integers:
+// A segment has tidwall/wal's binary format: each record is preceded by its length as a uvarint, and
+// there are no gaps. A record has this layout, with little-endian integers:
 //
 //	 0        4      5       9      17      25
 //	+--------+------+-------+-------+-------+------------+
@@ -47,8 +47,8 @@
 //	| 4      | 1    | 4     | 8     | 8     | the rest   |
 //	+--------+------+-------+-------+-------+------------+
 //
-// The low four bits of the byte "kinds" are the record's kind. The high four are raft's entry type,
-// which is 0 in records that were written before the type was stored. The kinds are:
+// The byte after the CRC has the record's kind in its low four bits. The high four bits are raft's
+// entry type, or 0 in old records that were written before the log stored the type. The kinds are:
 //
 //	kind 1 entry       a raft entry; discards the group's older entries from its index on
 //	kind 2 rewritten   an entry that compaction copied; only the entry's place changes.
@@ -63,7 +63,7 @@
 //
 // The CRC covers everything after itself. It is seeded with a hash of the record's place (the
 // segment's name and the offset), which is not stored. So a record is valid only where it was
-// written, and a log file inside a message body can't be mistaken for records.
+// written: even if a message body contains a log file, those bytes can't be mistaken for records.
 //
 // The place of each entry is kept in memory only, at 16 bytes per entry. Open rebuilds this index.
 //
@@ -97,8 +97,8 @@
 // mean that nothing is replaced. refill.go explains how the log gets the bodies that such a
 // checkpoint refers to.
 //
-// To forget a group, the log writes a checkpoint at index 0 without a state. It replaces everything
-// from index 0 on, including refill records and the commit index of hard states. All later
+// To forget a group, the log writes a checkpoint at index 0 without a state. That checkpoint replaces
+// everything from index 0 on, including refill records and the commit index of hard states. All later
 // checkpoints of the group repeat this replacement (forget.go).
 //
 // # Torn tails and damage
@@ -106,16 +106,16 @@
 // A segment is synced before the next one begins. After each fsync, a record of the kind "synced" is
 // written before anything else. So the meaning of an invalid record depends on where it is:
 //
-//   - In the newest segment, with no "synced" record after it, it is a torn tail. It was never
-//     confirmed, and is cut off with any valid records after it. Preallocated bytes look the same
-//     (preallocate.go).
+//   - In the newest segment, with no "synced" record after it, the record is a torn tail (an
+//     unfinished write). It was never confirmed, so Open cuts it off, together with any valid records
+//     after it. Preallocated bytes look the same (preallocate.go).
 //   - Anywhere else it is damage, because it was durable once.
 //
 // For damage, Open returns a *DamagedError with the file and offset. It also returns one if
 //   - a segment is missing at the front, in the middle, or at the end (a side index without a
 //     later segment reveals the last case)
 //   - an entry is missing between a group's floor and its last entry
-//   - a group's log ends before its commit
+//   - a group's log ends before its commit index
 //   - the incarnation is missing
 //   - a checkpoint that forgets a group is damaged.
 //
@@ -123,16 +123,17 @@
 // by compaction or by Verify.
 //
 // Open reads from the page cache, which after a failed fsync may hold data that the disk lacks. So
-// unless the log was closed cleanly, Open copies the newest segment to a new file, syncs it and
-// renames it before anything relies on it (tail.go).
+// unless the log was closed cleanly, Open copies the newest segment to a new file. It syncs and
+// renames that file before anything relies on the data (tail.go).
 //
 // # Compaction
 //
-// Compaction keeps disk usage below twice the live bytes plus a constant. A single old message
-// cannot prevent that. Compaction works on the oldest segment:
+// Compaction keeps disk usage below twice the live bytes plus a constant, even if one old message
+// stays live for a long time. Compaction works on the oldest segment:
 //
 //  1. The writer appends the live entries as rewritten records, in small pieces, and syncs them.
-//  2. The writer appends the segment's current hard states and a front record, and syncs them.
+//  2. The writer appends the segment's current hard states and a record of the kind "front", and
+//     syncs them.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
 // After a crash between any two steps the log opens with the same entries.

@@ -20,14 +20,14 @@ var (
 	// ErrDamaged matches every *DamagedError with errors.Is.
 	ErrDamaged = errors.New("log: damaged")
 	// ErrInvalidAppend is wrapped by the error that stops the log when an append would leave a gap,
-	// begins below the floor, or has an entry that can't be encoded as a record. Refill also reports it
-	// for an entry that can't be encoded. Refill does not stop the log, since the entry came from
-	// another broker.
+	// begins below the floor (the position of the group's checkpoint), or has an entry that can't be
+	// encoded as a record. Refill also returns ErrInvalidAppend for an entry that can't be encoded, but
+	// does not stop the log, since the entry came from another broker.
 	ErrInvalidAppend = errors.New("log: invalid append")
 )
 
 // DamagedError reports bytes that were durable and have changed. The replica must not vote or serve
-// with such a log. It needs a new incarnation and a copy from its peers.
+// with such a log. It needs a new incarnation (raft identity), and must copy the data from its peers.
 type DamagedError struct {
 	File   string // path of the damaged or missing file
 	Offset int64  // byte offset in the file; 0 if the damage concerns the whole file

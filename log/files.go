@@ -16,8 +16,8 @@ const (
 	filePerms os.FileMode = 0o640
 )
 
-// files abstracts every operation that makes data durable or removes it, so that tests can simulate
-// a crash between any two of them.
+// The interface "files" has every operation that makes data durable or removes data, so that tests
+// can simulate a crash between any two operations.
 type files interface {
 	sync(f *os.File) error    // fdatasync
 	syncAll(f *os.File) error // fsync, for a file that has shrunk

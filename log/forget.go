@@ -13,20 +13,20 @@ import (
 // 0 on (see the type replacement). The group may later reuse the same indexes and terms, so this
 // replacement is the only sign that the earlier records no longer belong to the group. Therefore:
 //   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
-//     one, because its removal can fail or be undone by a power failure. The file that records the
-//     later Forget then counts as the newer one, regardless of the two files' positions.
-//   - The file stays until the group has another checkpoint. Until then, a hard state alone does not
-//     make the group count as existing, because that hard state may be an old one that compaction
-//     has copied.
+//     one, because its removal can fail or be undone by a power failure. In that case, the file that
+//     records the more recent Forget counts as newer, regardless of the two files' log positions.
+//   - The file that Forget wrote stays until the group has another checkpoint. Until then, a hard
+//     state alone does not make the group count as existing, because that hard state may be an old
+//     one that compaction has copied.
 
 // Forget deletes a group's entries and checkpoints, leaving its log empty. The hard state keeps its
-// term and vote; its commit becomes 0. Afterwards the group may begin again like any new mirror:
+// term and vote; its commit index becomes 0. Afterwards the group may begin again like any new mirror:
 // with entries from index 1 on, or with Refill and a checkpoint.
 //
 // Forget is atomic, even after a crash or an error. The caller may retry after an error, unless the
 // log has stopped. Forget blocks on the disk. O(entries).
 //
-// Release 0.1.0 can't read the result, so the cluster's format level must be 1.
+// Version 0.1.0 can't read the result, so the cluster's format level must be at least 1.
 //
 // REQUIRES: until Forget returns, nothing is appended to the group and no checkpoint of the group is
 // written.
@@ -53,10 +53,10 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	l.mu.RLock()
 	oldest := l.mu.segments[0]
 	l.mu.RUnlock()
-	// After all earlier appends, write a record of kindFront that drops no segment. The write flushes
-	// the group's deferred commit index, which must not be written later, when the group's log is
-	// empty. The write also advances the log's sequence number, so that no earlier checkpoint file has
-	// the same number as the new one.
+	// After all earlier appends, write a record of kindFront that drops no segment. This write has two
+	// purposes. It flushes the group's deferred commit index, which must not be written after the group's
+	// log has become empty. It also advances the log's sequence number, so that no earlier checkpoint file
+	// records the same sequence number as the new file.
 	there := false
 	err := l.writer.do(&task{front: oldest, run: func() error {
 		l.mu.RLock()
@@ -89,8 +89,9 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	return nil
 }
 
-// freeEntries subtracts a forgotten group's entries from the catalog's totals. It locks once per
-// chunk to keep waits short. REQUIRES: the caller owns x, and compaction is blocked.
+// freeEntries subtracts a forgotten group's entries from the catalog's totals. It takes the lock once
+// per chunk, so that other goroutines wait only briefly. REQUIRES: the caller owns x, and compaction is
+// blocked.
 func (l *Log) freeEntries(x *index) {
 	for n := range x.chunks {
 		l.mu.Lock()
@@ -128,8 +129,8 @@ func (c *catalog) restore(k checkpoint) {
 	}
 }
 
-// forgottenBefore returns the sequence at which the group was last forgotten, or 0 if it never was.
-// Earlier records don't belong to the group.
+// forgottenBefore returns the sequence number at which the group was last forgotten, or 0 if it never
+// was. Earlier records don't belong to the group.
 func forgottenBefore(replaced []replacement) uint64 {
 	if len(replaced) > 0 && replaced[0].from == 0 {
 		return replaced[0].before

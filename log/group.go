@@ -9,7 +9,7 @@ import (
 // group is the index of one group's entries. Log.mu guards it, except for the fields
 // that belong to the writer.
 //
-// Invariant: the field "places" has every index in (floor.Index, last]. The floor is the position
+// Invariant: group.places has every index in (floor.Index, last]. The floor is the position
 // of the group's checkpoint. Below the floor, only entries whose bodies are still needed remain.
 type group struct {
 	id     entry.GroupID
@@ -27,9 +27,9 @@ type group struct {
 	hasHard     bool
 	hardSegment uint32 // id of the segment with the newest hard state record, 0 for none
 
-	// The list "replaced" holds the replacements made by checkpoints, oldest first. Each stays for as
+	// This list holds the replacements made by checkpoints, oldest first. Each replacement stays for as
 	// long as a record that it covers may be on disk; the replacement made by Forget stays forever.
-	// Invariant: both replacement.from and replacement.before ascend along the list.
+	// Invariant: both replacement.from and replacement.before increase along the list.
 	replaced []replacement
 
 	// The writer owns these fields. They correspond to last, hard and hasHard, but also include records
@@ -44,11 +44,11 @@ type group struct {
 // run.
 type termRun struct{ first, term uint64 }
 
-// replacement says that a record no longer belongs to the group if its sequence number is below
-// "before" and its index is at least "from". A checkpoint that replaces a group's log stores the
-// replacement in its file, so that one rename applies both the checkpoint and the replacement. If
-// "from" is 0 the group was forgotten, and the replacement also covers refill records and the
-// commit index of hard states.
+// replacement says that a record no longer belongs to the group if the record's sequence number is
+// below replacement.before and its index is at least replacement.from. A checkpoint that replaces a
+// group's log stores the replacement in its file, so that one rename applies both the checkpoint and
+// the replacement. If replacement.from is 0, the group was forgotten. In that case, the replacement
+// also covers refill records and the commit index of hard states.
 type replacement struct{ from, before uint64 }
 
 // isReplaced reports whether a replacement covers the record that has the given sequence number and
@@ -69,8 +69,8 @@ func newGroup(id entry.GroupID) *group {
 // committed returns an index up to which the group's entries are known to be final.
 func (g *group) committed() uint64 { return max(g.hard.Commit, g.floor.Index) }
 
-// setTerm records an entry's term. Terms ascend with the index (Raft, section 5.3), but
-// during Open, entries that compaction copied may come out of order.
+// setTerm records an entry's term. Terms never decrease as the index grows (Raft, section 5.3). But
+// during Open, entries that compaction copied may arrive out of order.
 func (g *group) setTerm(i, term uint64) {
 	n := len(g.terms)
 	if n > 0 && i > g.terms[n-1].first {
@@ -79,7 +79,7 @@ func (g *group) setTerm(i, term uint64) {
 		}
 		return
 	}
-	k := sort.Search(n, func(k int) bool { return g.terms[k].first > i }) // runs before k begin at or before i
+	k := sort.Search(n, func(k int) bool { return g.terms[k].first > i }) // The runs in g.terms[:k] begin at or before i.
 	switch {
 	case k > 0 && g.terms[k-1].term == term:
 	case k < n && g.terms[k].term == term:

@@ -2,7 +2,7 @@ package log
 
 const (
 	chunkEntries = 128
-	// A chunk with few entries is stored as a short list. Otherwise each old live entry that is
+	// A chunk with few entries is stored as a short list. Without the list, an old live entry that is
 	// alone in its chunk would take the 2 KiB of a full array.
 	sparseMax = 16
 	sparseMin = 8
@@ -18,8 +18,8 @@ type place struct {
 
 func (p place) same(q place) bool { return p.segment == q.segment && p.offset == q.offset }
 
-// index maps the indexes of a group's entries to places. Consecutive entries take 16
-// bytes each. Not safe for concurrent use.
+// The type index maps the raft indexes of a group's entries to places. Consecutive entries take 16
+// bytes each. It is not safe for concurrent use.
 type index struct {
 	chunks map[uint64]*chunk // the key is the entry's index divided by chunkEntries; no chunk is empty
 }

@@ -20,11 +20,11 @@ type Binding struct {
 // binding is a Binding with pointers to its source and destination.
 type binding struct {
 	source *exchange
-	// Invariant: exactly one of the fields "queue" and "exchange" is nil.
+	// Invariant: exactly one of the next two fields is nil.
 	queue    *Queue
 	exchange *exchange
 	key      string
-	// The field "arguments" is the table as AppendTable encodes it, or "" for an empty table. Equal
+	// The arguments are stored as AppendTable encodes them, or as "" for an empty table. Equal
 	// tables have equal encodings.
 	arguments string
 	table     amqp.Table

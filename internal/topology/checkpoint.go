@@ -18,7 +18,8 @@ import (
 const (
 	checkpointMagic   = "MQTOPO"
 	checkpointVersion = 1
-	// maxRecord limits the size of a record. It exceeds any op that an AMQP frame can produce.
+	// maxRecord limits the size of a record. The limit is larger than any op that an AMQP frame can
+	// produce.
 	maxRecord = 16 << 20
 )
 
@@ -61,7 +62,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 		h := s.vhosts[name]
 		b = AppendPutVhost(b[:0], h.Vhost)
 		w.record(b, nil)
-		for _, p := range h.policies.sorted() { // Policies come first, so that each queue gets its final policy at once.
+		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
 			var err error
 			b, err = AppendPutPolicy(b[:0], &p)
 			w.record(b, err)
@@ -104,7 +105,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 // checkpointCluster writes the cluster-wide records.
 func (s *State) checkpointCluster(w *checkpointWriter) {
 	var b []byte
-	if s.formatLevel > 0 { // Release 0.1.0 has no such record.
+	if s.formatLevel > 0 { // Checkpoints of version 0.1.0 have no such record.
 		b = AppendRaiseFormatLevel(b, s.formatLevel)
 		w.record(b, nil)
 	}
@@ -155,8 +156,8 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 }
 
 // checkpointBindings writes bindings grouped by destination, with queues in the order of their
-// declaration. A leaf of a routing index keeps its queues in that order, so Restore only has to
-// append each queue to its leaf, which is cheap; see the type leaf.
+// declaration. A leaf of a routing index (see leaf.go) keeps its queues in the same order. So Restore
+// only has to append each queue to its leaf, which is cheap.
 func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
 	var b []byte
 	write := func(in []*binding) {
@@ -227,7 +228,7 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	s.applied = applied // Set this last, or putUser would use it as each user's session epoch.
+	s.applied = applied // Set the applied index last, or putUser would use it as each user's session epoch.
 	s.followPolicies(fx)
 	return s, nil
 }
@@ -240,7 +241,8 @@ func cutShort(err error) error {
 	return err
 }
 
-// badNumber wraps the error from reading a uvarint in ErrMalformed, unless it is an I/O error.
+// badNumber handles an error from reading a uvarint. Unless it is an I/O error, badNumber wraps it in
+// ErrMalformed.
 func badNumber(err error) error {
 	var failed *fs.PathError
 	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {

@@ -13,7 +13,7 @@ import (
 // them in memory, and reads them from a checkpoint as one record.
 const maxTexts = 64 << 10
 
-// CheckName validates the name of an object that has no check of its own.
+// CheckName validates the name of an object whose type has no Check function of its own.
 func CheckName(name string) string {
 	if !validNames(name) {
 		return fmt.Sprintf("its name must have from 1 to %d bytes", maxName)

@@ -16,8 +16,8 @@ const batchVersion = 1
 // error indicates a bug, or data from a different version.
 var ErrMalformed = errors.New("topology: malformed")
 
-// AppendBatch appends the header of a batch; the caller then appends the submissions. The argument
-// "now" is the leader's clock in ns since 1970 UTC.
+// AppendBatch appends the header of a batch; the caller then appends the submissions. The timestamp
+// is the leader's clock in nanoseconds since 1970 UTC.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
 }

@@ -10,7 +10,7 @@ type Key struct {
 	operator           bool
 }
 
-// Keyed is an object with a Key. An op that puts such an object replaces the object with that key.
+// Keyed is an object with a Key. A put op replaces any existing object that has the same key.
 type Keyed interface{ Key() Key }
 
 func (p Policy) Key() Key          { return Key{vhost: p.Vhost, name: p.Name, operator: p.Operator} }

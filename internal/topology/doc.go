@@ -6,9 +6,9 @@
 // randomness. Apply takes the payload of a log entry and returns the results as Effects. Route
 // finds the queues for a publish. The Check functions and the constructors in refusals.go return
 // RabbitMQ's exact errors (docs/compatibility.md). Every broker applies the topology group's log to
-// its own State, which package amqpserver reads.
+// its own State. The package amqpserver reads that State.
 //
-// policy.go describes how a policy changes a queue's arguments, and home.go how a queue is
+// policy.go describes how a policy changes a queue's arguments. home.go describes how a queue is
 // relocated to another group.
 //
 // # Concurrency
@@ -34,8 +34,8 @@
 //	op:         code (1 byte) | fields, see the op types
 //	table:      as AMQP encodes it, 4 bytes of length first
 //
-// Apply drops a submission if it has already applied this sequence number, or a higher one, for the
-// same session. An empty payload is an entry without ops, such as the first entry of a new leader.
+// Apply drops a submission if a submission of the same session with an equal or higher sequence number
+// was already applied. An empty payload is an entry without ops, such as a new leader's first entry.
 //
 // # Checkpoint
 //

@@ -14,7 +14,7 @@ const (
 	OK Code = iota
 	// Exists: the declared name is taken, and nothing changed. The result's Queue or Exchange is the
 	// existing object. CheckQueueEquivalent and CheckExchangeEquivalent decide whether the client
-	// gets an error. For a bind, the binding exists.
+	// gets an error. For a bind op, this code means that the binding already exists.
 	Exists
 	// Missing: there was nothing to delete or unbind.
 	Missing
@@ -29,7 +29,7 @@ const (
 	// Refused: the op would change the default exchange or a predeclared one, or remove the last
 	// administrator.
 	Refused
-	// Invalid: a value that the callers should have checked (a name that is empty or
+	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
 	// Full: the vhost has reached its queue limit. The result's Name holds the error text for the
@@ -112,7 +112,7 @@ type Effects struct {
 	UsersDeleted []string
 	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
-	// Changed is set if anything other than a session has changed.
+	// Changed is set if anything other than a session's sequence number has changed.
 	Changed bool
 }
 

@@ -27,9 +27,9 @@ var (
 	}
 )
 
-// CheckQueueEquivalent returns nil if a declare of the queue "wanted" is compatible with the queue
-// "existing" (docs/compatibility.md 3 and 4). It returns 405 if exclusivity or owner differ. For
-// other differences it returns a 406 that names the first one. A passive declare uses
+// CheckQueueEquivalent returns nil if a queue declare is compatible with the existing queue
+// (docs/compatibility.md 3 and 4). It returns error 405 if the exclusive flag or the owner differs. In
+// other cases it returns error 406, which names the first difference. A passive declare uses
 // CheckQueueOwner instead (docs/compatibility.md 10).
 func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	if existing.Exclusive != wanted.Exclusive || existing.Owner != wanted.Owner {
@@ -56,9 +56,8 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	return nil
 }
 
-// CheckExchangeEquivalent returns nil if a declare of the exchange "wanted" is compatible with the
-// exchange "existing" (docs/compatibility.md 3). If not, it returns a 406 that names the first
-// difference.
+// CheckExchangeEquivalent returns nil if an exchange declare is compatible with the existing exchange
+// (docs/compatibility.md 3). If not, it returns error 406, which names the first difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)
 	if existing.Kind != wanted.Kind {
@@ -134,7 +133,8 @@ func float(v any) (float64, bool) {
 	return 0, false
 }
 
-// plainText formats an argument that both tables have. Like RabbitMQ, it prints void as "none".
+// plainText formats the value of an argument that both tables have. Like RabbitMQ, it prints the AMQP
+// type void as "none".
 func plainText(v any) string {
 	if v == nil {
 		return "none"
@@ -197,7 +197,7 @@ func erlangText(v any) string {
 	return string(appendTerm(nil, v))
 }
 
-// maxTerm is the length at which printing a term stops. An error text holds only 255 bytes.
+// maxTerm is the length at which appendTerm stops printing. An AMQP error text holds only 255 bytes.
 const maxTerm = 300
 
 func appendTerm(dst []byte, v any) []byte {

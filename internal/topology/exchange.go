@@ -44,13 +44,13 @@ func kindOf(name string) kind {
 type exchange struct {
 	Exchange
 	kind kind
-	// The field "out" holds the bindings from this exchange. These bindings are also in the routing
-	// index for the exchange's kind. The field "in" holds the bindings to this exchange.
+	// The next two fields hold the outgoing and the incoming bindings of this exchange. The outgoing
+	// bindings are also in the routing index for the exchange's kind.
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// "policies" holds the current policies. "alternate" is the effective alternate exchange: the
-	// field Alternate if it is set, or else the one from a policy.
+	// The next two fields hold the current policies and the effective alternate exchange. That exchange
+	// is Exchange.Alternate if it is set; otherwise it comes from a policy.
 	policies  *Applied
 	alternate string
 

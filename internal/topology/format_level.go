@@ -9,9 +9,9 @@ import (
 
 // FormatLevel is the highest format level that this release reads and writes.
 //
-// State records the cluster's current level. All brokers write the formats of that level, both to
-// disk and to one another. The level rises once every broker has announced that it can read the next
-// level, and it never falls. This lets brokers of consecutive releases work together.
+// State records the cluster's current level. All brokers use the data formats of that level, both on
+// disk and in messages to one another. The level rises once every broker has announced that it can
+// read the next level. It never falls. This lets brokers of consecutive releases work together.
 //
 // When you add a format, raise FormatLevel (once per release). Write the format only from that
 // level on, but read it at every level.
@@ -38,12 +38,13 @@ import (
 //	    Member.Announced: each broker writes its own address into the members
 const FormatLevel = 2
 
-// FormatLevel returns the level whose formats the cluster writes.
+// FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
 type raiseFormatLevel struct{ level uint64 }
 
-// parseFormatLevel refuses the level of a newer release, whose entries this release might misapply.
+// parseFormatLevel refuses a level above FormatLevel. Such a level comes from a newer release, and
+// this release might apply the entries of that release incorrectly.
 func parseFormatLevel(r *varint.Reader) op {
 	level := r.Uvarint()
 	if level > FormatLevel {
@@ -61,9 +62,9 @@ func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendRaiseFormatLevel raises the format level, unless it is already that high. A release that
-// doesn't know the level refuses the op, so every broker must have announced the level first.
-// Release 0.2.0 would accept any level in opRaiseFormatLevel, so levels 2 and higher use another op
-// code, which that release refuses.
+// doesn't know the level refuses the op, so every broker must first have announced that it can read
+// the level. Version 0.2.0 would accept any level in opRaiseFormatLevel, so levels 2 and higher use
+// another op code, which that version refuses.
 func AppendRaiseFormatLevel(dst []byte, level uint64) []byte {
 	code := opRaiseFormatLevel
 	if level >= 2 {

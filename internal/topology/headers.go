@@ -37,8 +37,8 @@ type headersMatch struct {
 	binding *binding
 	any     bool
 	pairs   []headersPair
-	// These fields locate an "all" binding: "under" is its bucket's key, and "at" is its index in that
-	// bucket.
+	// These fields locate a binding with x-match "all": they hold the key of its bucket, and its index
+	// in that bucket.
 	under string
 	at    int
 }
@@ -96,8 +96,8 @@ func appendValue(dst []byte, v any) []byte {
 }
 
 // encodeValue encodes decimals, tables and arrays. The encoding includes the types of their fields,
-// because Erlang's comparison distinguishes them. It returns a new slice, so that the caller's
-// buffer can stay on the stack.
+// because Erlang's comparison distinguishes those types. encodeValue returns a new slice, so that the
+// caller's buffer can stay on the stack.
 func encodeValue(v any) []byte {
 	b, err := amqp.AppendTable(nil, amqp.Table{"": v})
 	if err != nil { // no parsed table has such a value
@@ -245,7 +245,7 @@ func (b *headersBucket) visit(table amqp.Table, w *walk) {
 	}
 }
 
-// holds reports whether table has every pair.
+// holds reports whether the message's headers contain every pair that m requires.
 func (m *headersMatch) holds(table amqp.Table) bool {
 	var buffer [64]byte
 	for i := range m.pairs {

@@ -8,7 +8,7 @@ import (
 // leaf holds the destinations for one key of a routing index. Each destination appears once, with
 // its number of bindings. Queues are sorted by ordinal (their order of declaration) and exchanges by
 // name, so a route through a single leaf needs no sorting and has no duplicates. Adding the newest
-// queue is O(log n). Adding an older one shifts the later entries, in O(n).
+// queue is O(log n). Adding an older queue shifts the later entries, which is O(n).
 type leaf struct {
 	queues    []queueCount
 	exchanges []exchangeCount

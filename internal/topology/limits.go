@@ -19,7 +19,7 @@ const (
 // Limits holds the limits of a vhost or a user, by name.
 type Limits map[string]int64
 
-// Of returns the named limit, or false if it is not set.
+// Of returns the limit with the given name, or false if that limit is not set.
 func (l Limits) Of(name string) (int, bool) {
 	n, limited := l[name]
 	return int(n), limited && n >= 0

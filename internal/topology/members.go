@@ -33,7 +33,7 @@ type Member struct {
 	// RaftIDs lists all raft ids that the broker has had, the current one last. A broker gets a new
 	// id after losing its data.
 	RaftIDs []uint64 `json:"raft_ids"`
-	// Leaves is set if the broker will be removed once it is drained.
+	// Leaves is set if the broker will leave the cluster once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
 	// Lost is set if the broker was removed by force after the cluster lost its majority. Data that
 	// only this broker had was not handed over.
@@ -42,9 +42,9 @@ type Member struct {
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
 	// Announced lists the latest backbone addresses that the broker itself has published, oldest
-	// first. It is written from format level 2 on. Another broker's flags may give a different address
-	// for this broker. The list shows whether that address is outdated, or is a tunnel that an operator
-	// chose.
+	// first. It is written from format level 2 on. Another broker's command-line flags may give a
+	// different address for this broker. The list shows whether the address in those flags is outdated,
+	// or is a tunnel that an operator chose.
 	Announced []string `json:"announced,omitempty"`
 }
 
@@ -55,7 +55,7 @@ type Placement struct {
 	// Before lists the previous brokers while the group's copies are being rebalanced. It is empty
 	// once all assigned brokers, and no others, have a copy.
 	Before []uint64 `json:"before,omitempty"`
-	// Founders are the raft ids with which the group's log begins.
+	// Founders holds the raft ids of the group's initial members.
 	Founders []uint64 `json:"founders"`
 	// Fixed is set if an operator chose the brokers. Rebalancing then leaves the group alone.
 	Fixed bool `json:"fixed,omitempty"`
@@ -80,7 +80,7 @@ const (
 	// Joining: the broker is receiving its copies.
 	Joining MemberState = "joining"
 	Active  MemberState = "active"
-	// Draining: the broker's copies are being rebalanced, and its leaderships transferred.
+	// Draining: the broker's copies are being moved to other brokers, which also take over as leaders.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
 )

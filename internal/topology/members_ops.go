@@ -10,7 +10,7 @@ import (
 // putMembers replaces all members. Checkpoints also store the members as this op.
 type putMembers struct{ members *Members }
 
-// apply returns Exists if the change is based on an outdated version.
+// apply returns Exists if the change is based on an outdated version of the members.
 func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case s.members != nil && o.members.Version != s.members.Version+1:

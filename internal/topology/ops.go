@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// opCode is an op's first byte. The numbers are stored in logs, so never change one. The gaps are
+// opCode is an op's first byte. The numbers are stored in logs, so never change them. The gaps are
 // numbers that no release has written.
 type opCode byte
 
@@ -44,7 +44,7 @@ const (
 	opNoteDefinitions    opCode = 32
 	opKeepSessionKey     opCode = 33
 	opRaiseSessionEpoch  opCode = 34
-	opRequireFormatLevel opCode = 36 // replaces opRaiseFormatLevel from level 2 on
+	opRequireFormatLevel opCode = 36 // replaces opRaiseFormatLevel from format level 2 on
 )
 
 // op is one change, decoded.
@@ -213,7 +213,7 @@ func AppendDeletePermission(dst []byte, user, vhost string) []byte {
 }
 
 // AppendDeclareExchange declares an exchange. It ignores e.Predeclared, and e.Alternate is derived
-// from e.Arguments. If the arguments can't be encoded, it returns dst unchanged and an error.
+// from e.Arguments. If the arguments can't be encoded, the function returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
 	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
 	d = varint.AppendBytes(varint.AppendBytes(d, e.Name), e.Kind)
@@ -239,7 +239,7 @@ func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 
 // AppendDeleteQueue removes a queue and its bindings from the registry. If id is not 0, it must be
 // the queue's ID. This protects a queue that was declared again under the same name. The caller
-// must check if-unused and if-empty.
+// must check the if-unused and if-empty conditions.
 func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
 	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(id))
@@ -258,8 +258,9 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 }
 
 // AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
-// boot (one run of the broker). No real boot has the number 0, so 0 deletes them all. Brokers use
-// AppendDeleteQueue instead, because this op misses some queues (see Queue.Volatile). O(queues).
+// boot (one run of the broker). No real boot has the number 0, so passing 0 deletes all of them.
+// Brokers use AppendDeleteQueue instead, because AppendDeleteVolatile misses some queues (see
+// Queue.Volatile). O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }
@@ -270,8 +271,8 @@ func AppendDeleteOwned(dst []byte, owner string) []byte {
 }
 
 // AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when
-// the whole cluster restarts. O(exchanges). If several brokers may submit it, use
-// AppendForgetTransient.
+// the whole cluster restarts. O(exchanges). If several brokers may submit the op, use
+// AppendForgetTransient instead.
 func AppendDeleteTransient(dst []byte) []byte { return append(dst, byte(opDeleteTransient)) }
 
 // appendTable finishes the op in d with its table. On an error it returns the original dst.

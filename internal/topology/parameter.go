@@ -19,13 +19,14 @@ type Parameter struct {
 // IsGlobal reports whether the parameter is cluster-wide.
 func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
 
-// maxParameter bounds a parameter's value in bytes: every broker has it in memory.
+// maxParameter limits the size of a parameter's value in bytes, because every broker keeps the value
+// in memory.
 const maxParameter = 64 << 10
 
 // CheckParameter returns why p is invalid, or "" if it is valid.
 func CheckParameter(p Parameter) string {
 	if !validNames(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
-		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d", maxName, maxParameter)
+		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d bytes", maxName, maxParameter)
 	}
 	return ""
 }

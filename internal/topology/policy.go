@@ -17,12 +17,12 @@ import (
 //
 //  1. putPolicy or deletePolicy is applied, on every broker.
 //  2. followPolicies lists the affected queues in Effects.QueuesConfigured.
-//  3. Package metadata passes these queues to their groups. Each queue's new settings come from
+//  3. The package metadata passes these queues to their groups. Each queue's new settings come from
 //     Queue.Argument, which merges each declared argument with the policy's value.
 //  4. The group's leader (package queuegroup) proposes the settings, and queue/policy.go applies
 //     them.
 
-// Policy gives arguments to those queues and exchanges of a vhost that have a name matching Pattern.
+// Policy gives arguments to a vhost's queues and exchanges whose names match Pattern.
 // At most one policy and one operator policy apply to each object; the highest priority wins.
 type Policy struct {
 	Vhost, Name string
@@ -47,7 +47,7 @@ type policy struct {
 	Policy
 	matcher         *pattern.Matcher
 	literal         string // see policyIndex
-	classic, quorum bool   // the queue types that support all of its settings
+	classic, quorum bool   // whether that queue type supports all settings of the policy
 }
 
 type policyKey struct {
@@ -149,8 +149,8 @@ func merge(of [2]*policy) *Applied {
 
 var limitSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-in-memory-length", "max-in-memory-bytes", "delivery-limit"}
 
-// smaller returns the smaller of two limits, or a if either is not a number. A negative limit means
-// no limit.
+// smaller returns the smaller of two limits, or the first argument if either is not a number. A
+// negative limit means no limit.
 func smaller(a, b any) any {
 	m, isNumber := amqp.Integer(a)
 	if n, both := amqp.Integer(b); isNumber && both && n >= 0 && (n < m || m < 0) {
@@ -199,7 +199,8 @@ func (h *vhost) updateExchangePolicies(x *exchange) {
 	}
 }
 
-// policyChanged records an added or removed policy for followPolicies. p may be nil.
+// policyChanged records that a policy was added or removed, so that followPolicies can handle the
+// change. p may be nil.
 func (s *State) policyChanged(p *policy) {
 	if p == nil {
 		return
@@ -328,7 +329,7 @@ func (s *State) ExchangePolicies(vhost, name string) *Applied {
 // WithPolicies attaches the matching policies to a queue that is not declared yet.
 func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && len(h.policies.byKey) > 0 {
-		// Use a copy, because h.policies.of fills a cache and readers must not modify the state.
+		// Use a copy of h.policies, because the look-up fills a cache and readers must not modify the state.
 		reading := policies{index: h.policies.index}
 		q.policies = newPolicies(reading.of(q.Type, q.Name))
 	}

@@ -12,10 +12,10 @@ import (
 // look-ups for each byte of a name.
 const maxLiteral = 32
 
-// policyIndex finds the policies for a name without trying every pattern. It files each policy
-// under a literal that every matching name contains ("orders." for `^orders\.`), and looks up the
-// substrings of a name. Patterns without such a literal are filed under "", and tried for every
-// name.
+// policyIndex finds the policies for a name without trying every pattern. It stores each policy
+// under a literal, which is a text that every matching name contains ("orders." for `^orders\.`). It
+// then looks up the substrings of a name. Patterns without such a literal are stored under "", and
+// tried for every name.
 type policyIndex struct {
 	byLiteral map[string][]*policy // each list in the order of comparePolicies
 	lengths   [maxLiteral + 1]int  // how many policies have a literal of each length

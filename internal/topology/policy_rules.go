@@ -12,7 +12,7 @@ import (
 // policyRule is a setting that a policy may have.
 type policyRule struct {
 	name            string
-	classic, quorum bool // the queue types that support the setting
+	classic, quorum bool // whether that queue type supports the setting
 	operator        bool // allowed in operator policies
 	valid           func(v any) bool
 	what            string // error text after the value, as in "0 is not a valid queue expiry"
@@ -116,8 +116,8 @@ func (p *Policy) WithoutEffect() string {
 }
 
 // FormatLevel returns the lowest format level at which all brokers apply the policy in the same way.
-// Release 0.2.0 lets a negative delivery limit override other limits, and applies a policy with
-// target-group-size to classic queues too.
+// Version 0.2.0 behaves differently in two cases: it lets a negative delivery limit override other
+// limits, and it applies a policy with target-group-size to classic queues too.
 func (p *Policy) FormatLevel() uint64 {
 	if limit, _ := amqp.Integer(p.Definition["delivery-limit"]); limit < 0 || p.Definition["target-group-size"] != nil {
 		return 2
@@ -169,8 +169,8 @@ func CheckPolicy(p *Policy) string {
 	return checkMirroring(p.Definition)
 }
 
-// checkMirroring validates the settings of mirrored queues. They have no effect here, but a file
-// that RabbitMQ refuses should be refused here too.
+// checkMirroring validates the settings of mirrored queues. They have no effect in MirrorMQ, but
+// MirrorMQ should refuse a definitions file that RabbitMQ refuses.
 func checkMirroring(d amqp.Table) string {
 	mode, given := d["ha-mode"]
 	if !given {

@@ -30,9 +30,9 @@ type Queue struct {
 	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
 	AckQuorum string
 
-	// The pointer "policies" is shared by all Queue records of the same queue: see Policies.
+	// This pointer is shared by all Queue records of the same queue: see Policies.
 	policies *atomic.Pointer[Applied]
-	// ordinal ascends with each declared queue. Route returns queues in this order.
+	// ordinal increases with each declared queue. Route returns queues in this order.
 	ordinal uint64
 	// The field "in" holds the bindings to this queue, indexed by binding.at. It is a pointer so that
 	// a Queue can be copied without the lock.
@@ -51,8 +51,8 @@ func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
 // TakeDefaultType sets x-queue-type to the vhost's default if the declare omits that argument. The
 // queue stays classic if it can't have the default type. It also stays classic if it already exists
-// as a classic queue, so that redeclarations still work after the default has changed. The argument
-// "existing" is nil for a new queue.
+// as a classic queue, so that redeclarations still work after the default has changed. The last
+// argument is the existing queue, or nil for a new queue.
 func (q *Queue) TakeDefaultType(vhost Vhost, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || vhost.DefaultQueueType != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||

@@ -225,12 +225,12 @@ func (s *State) Permissions() []Permission {
 }
 
 // AccessVersion returns a number that changes with every change of a user, permission or vhost.
-// Results of CheckAccess may be cached while it stays the same.
+// Results of CheckAccess may be cached while the number stays the same.
 func (s *State) AccessVersion() uint64 { return s.access }
 
-// Replace prepares the restored state s to replace the state "old". It raises the access version of
-// s above the old version, which invalidates cached access checks. Queue records that were obtained
-// from the old state then follow the policies of s.
+// Replace prepares the restored state s to replace the old state. It raises the access version of s
+// above the old version, which invalidates cached access checks. Afterwards, Queue records that were
+// obtained from the old state report the policies of s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
@@ -254,9 +254,9 @@ func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 	return nil
 }
 
-// CheckAccess returns nil if the user may perform the action on the resource, else a 403 that
-// closes the channel. It runs a regular expression; cache the result while AccessVersion is the
-// same.
+// CheckAccess returns nil if the user may perform the action on the resource. Otherwise it returns
+// error 403, which closes the channel. CheckAccess runs a regular expression, so cache the result while
+// AccessVersion is unchanged.
 func (s *State) CheckAccess(user, vhost string, action Action, kind ResourceKind, name string) *amqp.Error {
 	asked := name
 	if kind == ExchangeKind && name == "" {

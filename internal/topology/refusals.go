@@ -14,7 +14,7 @@ const (
 	ExchangeKind ResourceKind = "exchange"
 )
 
-// describe names a resource as RabbitMQ's texts do.
+// describe names a resource in the same way as RabbitMQ's error texts.
 func describe(kind ResourceKind, vhost, name string) string {
 	return string(kind) + " '" + name + "' in vhost '" + vhost + "'"
 }
@@ -101,12 +101,12 @@ func SystemExchangeRefused(vhost, name string) *amqp.Error {
 	return amqp.AccessRefused("deletion of system %s not allowed", describe(ExchangeKind, vhost, name))
 }
 
-// UnknownExchangeKind is a 503, which closes the connection.
+// UnknownExchangeKind returns error 503, which closes the connection.
 func UnknownExchangeKind(kind string) *amqp.Error {
 	return amqp.CommandInvalid("unknown exchange type '%s'", kind)
 }
 
-// StripName takes CR and LF out of a name of a queue or an exchange
+// StripName removes CR and LF from the name of a queue or an exchange
 // (docs/compatibility.md 8).
 func StripName(name string) string {
 	if !strings.ContainsAny(name, "\r\n") {

@@ -29,8 +29,8 @@ func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 }
 
 // AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start
-// concurrently. Pass the current value of Restarts. Only the first such op takes effect, so
-// exchanges that clients declare after it survive. It needs format level 1.
+// concurrently. Pass the current value of Restarts. Only the first op with that value takes effect, so
+// a later op can't delete exchanges that clients have declared since. The op needs format level 1.
 func AppendForgetTransient(dst []byte, restarts uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opForgetTransient)), restarts)
 }

@@ -12,13 +12,13 @@ type walk struct {
 	more    []string // further keys, from CC and BCC
 	headers func() amqp.Table
 	table   amqp.Table
-	parsed  bool // the function "headers" has been called
+	parsed  bool // set once w.headers has been called
 
 	dst []*Queue
 	// The field "leaves" counts the leaves that added destinations. A leaf holds the destinations for
 	// one key of a routing index. While the count is one, dst is sorted and has no duplicates.
 	leaves int
-	// The map "seen" holds the visited leaves if the message has several keys. Without it, each key
+	// If the message has several keys, this map holds the visited leaves. Without the map, each key
 	// that matches a leaf would add the leaf's queues to dst again.
 	seen map[*leaf]bool
 	// exchanges holds the exchanges reached so far. Each is visited once, so that cycles terminate.
@@ -37,11 +37,11 @@ func (w *walk) headersTable() amqp.Table {
 
 // Route appends to dst the queues that get a message published to the named exchange. Each queue
 // appears once, in declaration order. Route follows bindings between exchanges. If an exchange has
-// no matching binding, Route follows its alternate exchange. The function "headers" returns the
-// message's headers. It is called at most once, and only if a headers exchange is reached; nil
-// means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
+// no matching binding, Route follows its alternate exchange. The function argument returns the
+// message's headers. It is called at most once, and only if a headers exchange is reached; a nil
+// function means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
 //
-// The argument "more" holds the keys of the message's CC and BCC headers. At every exchange on the
+// The variadic arguments are the keys of the message's CC and BCC headers. At every exchange on the
 // way, a binding matches if any of the message's keys matches it.
 //
 // Nothing is allocated if dst has enough capacity and the message has one key, reaches few

@@ -9,8 +9,8 @@ import (
 // SessionEpochLevel is the format level from which users have session epochs.
 const SessionEpochLevel = 2
 
-// SessionEpoch returns a number that is part of the signature of a user's web sessions. It rises
-// whenever the sessions must end. It is 0 while the format level is below SessionEpochLevel.
+// SessionEpoch returns a number that is part of the signature of a user's web sessions. The number
+// rises whenever the sessions must end. It is 0 while the format level is below SessionEpochLevel.
 // Definitions and backups don't include it.
 //
 // A new or changed user gets the log entry's index as its epoch. A deleted and recreated user
@@ -38,7 +38,7 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 
 // AppendRaiseSessionEpoch ends the user's sessions that have a lower epoch.
 //
-// REQUIRES: the format level is at least SessionEpochLevel. The argument "epoch" is at most the
+// REQUIRES: the format level is at least SessionEpochLevel. The given epoch is at most the
 // user's current epoch plus one, so that an epoch never exceeds the log entry's index.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)

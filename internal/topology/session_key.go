@@ -16,8 +16,8 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendKeepSessionKey appends an op that stores the key. The op keeps an existing key instead,
-// because several brokers may generate a key concurrently.
+// AppendKeepSessionKey appends an op that stores the key. If a key is already stored, the op does
+// nothing, because several brokers may generate a key concurrently.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
 	return varint.AppendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

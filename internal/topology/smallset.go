@@ -6,8 +6,8 @@ import "slices"
 // nothing. It uses linear search while it is small.
 type smallSet[T comparable] struct {
 	few   [16]T
-	n     int            // number of elements in the array "few"
-	more  []T            // elements that don't fit in the array "few"
+	n     int            // number of elements in s.few
+	more  []T            // elements that don't fit in s.few
 	index map[T]struct{} // all elements; nil while the set is small
 }
 

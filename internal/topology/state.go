@@ -16,8 +16,8 @@ type State struct {
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence of each session
 
-	// "queues" holds all queues, "owned" holds the exclusive queues by owner, and inGroup holds the
-	// number of queues in each group.
+	// These three maps hold all queues, the exclusive queues by owner, and the number of queues in each
+	// group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
@@ -131,9 +131,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	fx.Results = append(fx.Results, result)
 }
 
-// carryOut applies one op. It sorts the op's deletions, so that all replicas report them in the
-// same order. Without the sort the order would differ: map order is random, and list order changes
-// with a restore from a checkpoint. After a series of ops that may change policies, call
+// carryOut applies one op. It sorts the objects that the op has deleted, so that all replicas report
+// them in the same order. Without the sort the order would differ: map order is random, and list order
+// changes with a restore from a checkpoint. After a series of ops that may change policies, call
 // followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)

@@ -21,9 +21,9 @@ type patternWord struct {
 	word string
 }
 
-// splitPattern splits a pattern into words. Each run of wildcards gets its normal form:
-// the stars, then at most one hash. An empty pattern has no words, like an empty key;
-// "a." has two.
+// splitPattern splits a pattern into words. Each run of wildcards gets its normal form: first all
+// the "*" words, then at most one "#". An empty pattern has no words, like an empty key. The pattern
+// "a." has two words.
 func splitPattern(pattern string) []patternWord {
 	if pattern == "" {
 		return nil
@@ -115,8 +115,8 @@ func (n *topicNode) bare() bool {
 //
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
-// patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the
-// set, and can be reached again with each word. To avoid duplicates, the # nodes are kept in a
+// patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the set. Each
+// later word may also lead to it again. To avoid such duplicates, the # nodes are kept in a
 // separate set. Any other node is reached at most once, from its only parent.
 func (n *topicNode) match(key []byte, w *walk) {
 	var few, more [16]*topicNode

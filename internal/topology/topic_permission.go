@@ -36,8 +36,8 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// If the flag "remove" is set, the op deletes the permission. If the flag "all" is also set, the
-	// op deletes every topic permission of the user in the vhost.
+	// If the first flag is set, the op deletes the permission. If both flags are set, the op deletes
+	// every topic permission of the user in the vhost.
 	remove, all bool
 }
 

@@ -11,8 +11,8 @@ import (
 // User is someone who can log in.
 type User struct {
 	Name string
-	// PasswordHash is a salt, followed by the hash of salt and password. RabbitMQ's
-	// definitions have it in base64. Empty if the user can't log in with a password.
+	// PasswordHash is a salt, followed by the hash of salt and password. RabbitMQ's definitions files
+	// store it in base64. It is empty if the user can't log in with a password.
 	PasswordHash []byte
 	Hashing      Hashing
 	Tags         []string
@@ -104,7 +104,8 @@ func everything(user, vhost string) *permission {
 	return &permission{Permission{User: user, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"}, [3]namePattern{all, all, all}}
 }
 
-// errPatternLength refuses a long expression, which every broker would keep in memory.
+// errPatternLength is returned for a long expression, because every broker would keep the expression
+// in memory.
 var errPatternLength = fmt.Errorf("regular expression longer than %d bytes", maxPattern)
 
 // CheckPattern validates the regular expression of a new permission or policy. It also limits the

@@ -30,7 +30,7 @@ func newVhost(v Vhost) *vhost {
 	return h
 }
 
-// bind adds a binding, and returns false if it exists. REQUIRES: both ends exist, and
+// bind adds a binding, and returns false if it already exists. REQUIRES: both ends exist, and
 // the source is not the default exchange.
 func (h *vhost) bind(b *binding) bool {
 	if _, found := b.source.out[b.identity()]; found {
@@ -93,8 +93,8 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	}
 }
 
-// resolve looks up a binding's source and destination. If either is missing, the OpResult has its
-// name. The source is checked first, as in RabbitMQ.
+// resolve looks up a binding's source and destination. If either is missing, the OpResult has the
+// missing name. The source is checked first, as in RabbitMQ.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return nil, OpResult{Code: Refused}

@@ -8,7 +8,8 @@ import (
 )
 
 // Reader decodes fields from a byte slice, without copying or allocating. After the first failure
-// it is empty and returns zeros, so a decoder can read all its fields and check once at the end.
+// the Reader is empty and returns zeros, so a decoder can read all its fields and check for a failure
+// once at the end.
 type Reader struct {
 	b       []byte
 	at      int    // Invariant: at <= len(b), and at == len(b) after a failure.
@@ -40,8 +41,8 @@ func (r *Reader) Failed() bool { return r.failure != "" }
 // Failure describes the first failure. It returns "" if there was none.
 func (r *Reader) Failure() string { return r.failure }
 
-// Err returns nil if decoding has not failed. Otherwise it returns an error that wraps the argument
-// "malformed" and describes the first failure.
+// Err returns nil if decoding has not failed. Otherwise it returns an error that wraps the given
+// error and describes the first failure.
 func (r *Reader) Err(malformed error) error {
 	if r.failure == "" {
 		return nil
