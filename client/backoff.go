@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// backoff yields pauses that start at the duration "least" and double up to "most". Each pause is
-// jittered between half and all of its length, so that clients don't all retry at once.
+// backoff yields pauses that start at a minimum and double up to a maximum. Each pause is then
+// shortened by a random amount of up to half its length, so that clients don't all retry at once.
 type backoff struct {
 	least, most time.Duration
 	next        time.Duration

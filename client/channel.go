@@ -20,10 +20,10 @@ const returnsBuffer = 256
 type channel struct {
 	*amqp.Channel
 	session *session
-	closed  chan *amqp.Error // receives the reason when the channel closes, and is then closed
-	why     *amqp.Error      // the reason, once the send method has received it from "closed"
-	// The Go channel "returns" receives unroutable messages. The reader of amqp091-go sends a
-	// returned message there before it completes that message's confirmation. So once a
+	closed  chan *amqp.Error // receives the reason when the AMQP channel closes; is closed after that
+	why     *amqp.Error      // the same reason, stored here once Producer.send has received it
+	// This Go channel receives unroutable messages. The reader goroutine of amqp091-go sends a
+	// returned message here before it completes that message's confirmation. So once a
 	// confirmation is done, any return for the message has already arrived.
 	returns chan amqp.Return
 }
@@ -46,8 +46,8 @@ func openChannel(s *session) (*channel, error) {
 	return c, nil
 }
 
-// encoder converts messages to publishings. It reuses its header table, so a publishing is valid
-// only until the next message is encoded.
+// encoder converts messages to amqp.Publishing values. It reuses its header table, so each value is
+// valid only until the next message is encoded.
 type encoder struct {
 	name     string
 	producer any // the name, converted to an interface once; nil if the producer is not idempotent
@@ -82,7 +82,7 @@ func messageID(producer string, sequence int64) string {
 // idsAhead is how many ids are generated at once.
 const idsAhead = 64
 
-// ids caches the message ids of consecutive sequences as slices of one string.
+// ids caches the message ids of consecutive sequence numbers. The ids are slices of one string.
 type ids struct {
 	first  int64 // the sequence of the first id; 0 while the cache is empty
 	ends   [idsAhead + 1]int
@@ -90,7 +90,7 @@ type ids struct {
 	buffer []byte
 }
 
-// of returns the id of a sequence. On a miss it generates the next idsAhead ids.
+// of returns the message id for a sequence number. On a cache miss it generates the next idsAhead ids.
 func (i *ids) of(producer string, sequence int64) string {
 	if i.first == 0 || sequence < i.first || sequence >= i.first+idsAhead {
 		i.first, i.buffer = sequence, i.buffer[:0]
@@ -140,7 +140,7 @@ func (p *Producer) open() *channel {
 		if err == nil {
 			return ch
 		}
-		// Usually the connection has just broken. The other cause is that it has no free channel.
+		// Usually the connection has just broken. Otherwise, the connection has no free channel.
 		p.client.config.Logger.Debug("no channel to publish on", "broker", s.from.address, "reason", err)
 		if s.pause(p.running, pauses.pause()) != nil {
 			return nil

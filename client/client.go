@@ -16,18 +16,18 @@ type Client struct {
 	counts    counters
 	consuming *link
 
-	// The context "running" is cancelled when the client is closed. "users" counts the running
+	// The context is cancelled when the client is closed. The wait group counts the running
 	// consumers.
 	running context.Context
 	cancel  context.CancelFunc
 	users   sync.WaitGroup
 
-	rooms   sync.Map      // waitingRoom → opened; a waiting room holds delayed messages
+	rooms   sync.Map      // maps a waitingRoom, which holds delayed messages, to a value of type opened
 	opening chan struct{} // semaphore, held while a waiting room is being declared
 
 	mu struct {
 		sync.Mutex
-		publishing *link // nil before the first producer
+		publishing *link // the producers' connection; nil until the first producer is created
 		producers  map[*Producer]struct{}
 		closed     bool
 	}
@@ -101,8 +101,8 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 	return fresh, nil
 }
 
-// Watch returns a channel that receives every later change of the client's connections. The channel
-// is closed when the client closes. A reader that falls behind misses the oldest changes.
+// Watch returns a channel that receives every later change in the state of the client's connections.
+// The channel is closed when the client closes. A reader that falls behind misses the oldest changes.
 func (c *Client) Watch() <-chan Status { return c.watchers.watch() }
 
 // Stats returns the client's counters.
@@ -111,7 +111,8 @@ func (c *Client) Stats() Stats { return c.counts.snapshot() }
 // Close shuts the client down gracefully. Consumers stop taking deliveries and wait for their
 // handlers, producers wait for pending confirms, and then the connections close. If ctx ends first,
 // Close returns ctx's error. Unconfirmed messages then fail with ErrClosed, and unacknowledged
-// deliveries are requeued. A second call waits until the first has finished or its own ctx ends.
+// deliveries are requeued. A second call waits until the first call has finished, or until the
+// second call's ctx ends.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	first := !c.mu.closed
@@ -159,7 +160,7 @@ func (c *Client) shutdown(ctx context.Context) error {
 	return err
 }
 
-// wait waits for group. If ctx ends first, it returns ctx's cause.
+// wait waits for the WaitGroup. If ctx ends first, it returns ctx's cause.
 func wait(ctx context.Context, group *sync.WaitGroup) error {
 	done := make(chan struct{})
 	go func() {

@@ -11,7 +11,7 @@ type Codec interface {
 	// ContentType returns the content type of the encoded bodies.
 	ContentType() string
 	Marshal(value any) ([]byte, error)
-	// Unmarshal decodes into value, a pointer.
+	// Unmarshal decodes the body into the given value, which must be a pointer.
 	Unmarshal(body []byte, value any) error
 }
 
@@ -98,8 +98,8 @@ func (s *Sender[T]) SendAsync(ctx context.Context, value T) (Confirmation, error
 	return s.producer.PublishAsync(ctx, m)
 }
 
-// Decode returns a Handler that decodes each body as a T and calls handle. The Handler rejects a
-// body that can't be decoded, since a retry would not help.
+// Decode returns a Handler that decodes each body as a T and passes it to the given function. The
+// Handler rejects a body that can't be decoded, since a retry would not help.
 func Decode[T any](codec Codec, handle func(ctx context.Context, value T, d *Delivery) error) Handler {
 	return func(ctx context.Context, d *Delivery) error {
 		var value T

@@ -29,16 +29,16 @@ type Config struct {
 	// SASL lists the mechanisms to offer, the preferred one first. Default: PLAIN
 	// with the URL's user and password.
 	SASL []SASL
-	// InOrder tries the URLs in the order they were given. The default is a
+	// InOrder makes the client try the URLs in the order they were given. The default is a
 	// random order, so that the clients of a cluster spread over its brokers.
 	InOrder bool
 	// DialTimeout bounds one connection attempt, including its TLS and AMQP handshakes. It also
 	// bounds each declaration that is repeated after a reconnect. Default 5 s.
 	DialTimeout time.Duration
 	// MinBackoff and MaxBackoff bound the pause before the client connects again. The client pauses
-	// when it could connect to no broker, or when connections keep breaking within seconds. The pause
-	// doubles from MinBackoff to MaxBackoff, with jitter. MinBackoff is also the delay before a nacked
-	// message is retried. Default 50 ms and 5 s.
+	// when it could not connect to any broker, or when connections keep breaking within seconds. The
+	// pause doubles from MinBackoff to MaxBackoff, with jitter. MinBackoff is also the delay before a
+	// nacked message is retried. Default 50 ms and 5 s.
 	MinBackoff, MaxBackoff time.Duration
 	// Heartbeat is the heartbeat interval. The client drops a connection on which it has received
 	// nothing for 1.5 intervals. Default 10 s.

@@ -34,8 +34,9 @@ func (c Confirmation) Wait(ctx context.Context) error {
 	}
 }
 
-// promise signals that a message has its result. A resolved promise is called "kept". Its channel
-// is allocated only when a caller waits, since most callers ask only after the result has arrived.
+// promise signals that a message has its result. A resolved promise is called "kept". A promise
+// allocates its channel only when a caller waits, because most callers ask for the result only
+// after it has arrived.
 type promise struct{ channel atomic.Pointer[chan struct{}] }
 
 // keptChannel is a closed channel that all kept promises share.
@@ -57,8 +58,8 @@ func (p *promise) done() <-chan struct{} {
 	return *p.channel.Load()
 }
 
-// resolve marks the promise as kept; call it once. A goroutine that finds the promise kept also sees
-// all earlier writes.
+// resolve marks the promise as kept; call it only once. A goroutine that sees that the promise is
+// kept also sees all writes that were made before this call.
 func (p *promise) resolve() {
 	if c := p.channel.Swap(keptChannel); c != nil {
 		close(*c)

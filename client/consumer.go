@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// idleTime is how long an UntilEmpty consumer waits without a delivery before it asks whether its
-	// queue is empty.
+	// idleTime is how long a consumer with UntilEmpty set waits for a delivery before it asks the
+	// broker whether the queue is empty.
 	idleTime = 50 * time.Millisecond
 	// refusedFor is how long a consumer retries when the broker refuses to resubscribe it. The broker
 	// may not have noticed yet that the client's previous connection is gone.
@@ -45,7 +45,7 @@ type ConsumerConfig struct {
 	// Priority ranks the consumer: the broker serves higher priorities first.
 	Priority int
 	// UntilEmpty stops the consumer once the queue is empty and all received deliveries have been
-	// passed to the handler or loop.
+	// passed to the handler, or to the caller's loop over the deliveries.
 	UntilEmpty bool
 	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
 	// messages. Settling a delivery then does nothing.
@@ -89,7 +89,7 @@ func (c ConsumerConfig) withDefaults() ConsumerConfig {
 func (c ConsumerConfig) validate() error {
 	var errs []error
 	if len(c.Name) > maxProducerName {
-		errs = append(errs, fmt.Errorf("client: the consumer's name has %d bytes: at most %d", len(c.Name), maxProducerName))
+		errs = append(errs, fmt.Errorf("client: the consumer's name has %d bytes: at most %d are allowed", len(c.Name), maxProducerName))
 	}
 	if c.Concurrency < 1 {
 		errs = append(errs, fmt.Errorf("client: Concurrency %d: must be at least 1", c.Concurrency))
@@ -113,7 +113,7 @@ type consumer struct {
 	queue  string
 	tag    string
 	logger *slog.Logger
-	// The field "current" is the newest subscription, or nil if there has been none.
+	// The newest subscription, or nil if the consumer has not subscribed yet.
 	current *subscription
 }
 
@@ -172,7 +172,7 @@ func whyEnded(ctx context.Context) error {
 	return nil
 }
 
-// Deliveries yields a queue's deliveries, across reconnects, until ctx ends or the loop exits.
+// Deliveries yields a queue's deliveries, across reconnects, until ctx ends or the caller's loop exits.
 // Settle each delivery before the loop exits: when it exits, unsettled deliveries are requeued.
 //
 //	for d, err := range c.Deliveries(ctx, "orders", client.ConsumerConfig{}) {
@@ -210,8 +210,8 @@ func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerCo
 	}
 }
 
-// each calls yield with each delivery. It returns nil when ctx ends, yield returns false, or an
-// UntilEmpty consumer finds the queue empty. It returns ErrClosed when the client closes, and
+// each calls yield with each delivery. It returns nil when ctx ends, when yield returns false, or
+// when the queue is empty and UntilEmpty is set. It returns ErrClosed when the client closes, and
 // another error if the queue can't be consumed. Deliveries can be settled until k.close is called.
 func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 	for {
@@ -272,7 +272,7 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 			if empty, err := s.empty(); err != nil || !empty {
 				continue // An error closes the AMQP channel, and therefore also the Go channel s.deliveries.
 			}
-			// Deliveries in flight arrive before the reply to the cancel.
+			// Deliveries that are still in flight arrive before the broker's reply to basic.cancel.
 			s.cancel()
 			for d := range s.deliveries {
 				if !yield(s.delivery(&d)) {
@@ -317,7 +317,7 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 			if k.current == nil || time.Since(refused) > refusedFor || replyCode(err) == amqp.NotFound && len(mine) == 0 {
 				return nil, err
 			}
-			// Redeclare the queue, which may have been deleted with the old connection.
+			// Redeclare the queue, because the broker may have deleted it when the old connection ended.
 			if err := restore(ctx, conn, mine, k.client.config.DialTimeout, k.logger); err != nil {
 				k.logger.Debug("could not redeclare the queue", "reason", err)
 			}

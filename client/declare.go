@@ -30,7 +30,7 @@ func (d *declared) remember(item Declaration) {
 	d.mu.list = append(d.mu.list, item)
 }
 
-// forget drops a declaration. For a queue or an exchange it also drops the bindings.
+// forget drops a declaration. For a queue or an exchange it also drops that object's bindings.
 func (d *declared) forget(item Declaration) {
 	id := item.id()
 	d.mu.Lock()
@@ -92,12 +92,13 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor is how long restore retries a queue that another connection has locked. That may be the
-// client's own previous connection, if the broker has not yet noticed that it has ended.
+// lockedFor is how long the function restore keeps trying to declare a queue that another connection
+// has locked. The lock may belong to the client's own previous connection, if the broker has not yet
+// noticed the end of that connection.
 const lockedFor = 3 * time.Second
 
 // restore repeats declarations on a new connection. It logs and skips a declaration that the broker
-// refuses; a later use of that object gets the error. timeout applies to each reply.
+// refuses; a later use of that object gets the error. The timeout applies to each reply.
 func restore(ctx context.Context, s *session, list []Declaration, timeout time.Duration, logger *slog.Logger) error {
 	pauses := backoff{least: 5 * time.Millisecond, most: 100 * time.Millisecond}
 	from, begun := 0, time.Now()
@@ -127,7 +128,7 @@ func restore(ctx context.Context, s *session, list []Declaration, timeout time.D
 // The broker may have lost its majority.
 var errNoAnswer = errors.New("client: no answer to a declaration in time")
 
-// declareAll makes declarations until one fails or gets no reply within timeout. It returns how
+// declareAll makes declarations until one fails or gets no reply within the timeout. It returns how
 // many succeeded.
 func declareAll(ctx context.Context, s *session, list []Declaration, timeout time.Duration) (int, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -224,9 +225,9 @@ func (c *Client) warnOf(item Declaration) {
 	}
 }
 
-// Delete deletes queues (with their messages), exchanges and bindings. The client stops declaring
-// them after reconnects, even if the deletion fails. A missing item is not an error. A Queue or an
-// Exchange needs only its Name.
+// Delete deletes queues (with their messages), exchanges and bindings. The client no longer declares
+// them after a reconnect, even if the deletion fails. A missing item is not an error. In a Queue or
+// an Exchange, only the Name needs to be set.
 func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		id := item.id()

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// maxDelay keeps the Expires of a waitingRoom's queue below RabbitMQ's limit of 2^32 ms.
+	// maxDelay is the longest delay. It keeps the expiry time (Queue.Expires) of a waitingRoom's queue
+	// below RabbitMQ's limit of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
 	// The broker deletes a waiting room, with its messages, if no client declares the room within the
 	// room's delay plus roomSpare. A producer declares the room again if the last declaration is older
@@ -23,8 +24,8 @@ const (
 	roomFresh = 10 * time.Minute
 	// roomPrefix begins the names of waiting rooms.
 	roomPrefix = "mirrormq.delayed."
-	// delayBits is the number of significant bits in a delay. Without rounding there could be one
-	// room per millisecond.
+	// delayBits is the number of significant bits to which a delay is rounded. Without rounding there
+	// could be one room per millisecond.
 	delayBits = 7
 )
 
@@ -56,8 +57,8 @@ func (r waitingRoom) name() string {
 	return name
 }
 
-// declare creates the room. It fails if the target exchange is missing, because the messages would
-// be dropped after their delay.
+// declare creates the room. It fails if the target exchange is missing, because the broker would
+// then drop the messages after their delay.
 func (r waitingRoom) declare(ch *amqp.Channel) error {
 	if r.exchange != "" {
 		if err := ch.ExchangeDeclarePassive(r.exchange, "", true, false, false, false, nil); err != nil {
@@ -65,8 +66,8 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 		}
 	}
 	for _, item := range []Declaration{
-		// Declare the queue first. This renews its expiry, so that it can't expire during the next steps
-		// and cause the exchange to be auto-deleted.
+		// Declare the queue first, to restart its expiry timer. If the queue expired during the next
+		// steps, the exchange would be auto-deleted.
 		Queue{Name: r.name(), TTL: r.delay, Expires: r.delay + roomSpare, DeadLetter: &DeadLetter{Exchange: r.exchange}},
 		Exchange{Name: r.name(), Kind: amqp.ExchangeFanout, AutoDelete: true},
 		Binding{Exchange: r.name(), Queue: r.name()},
@@ -101,8 +102,8 @@ func (p *Producer) delay(ctx context.Context, m *Message) error {
 }
 
 // withoutDeaths returns the headers without the dead-letter history that a consumed message may
-// carry. With that history, a broker could take the delayed message for part of a dead-letter cycle
-// and drop it.
+// carry. With that history, a broker could conclude that the delayed message is in a dead-letter
+// cycle, and drop it.
 func withoutDeaths(headers Headers) Headers {
 	if _, dead := headers["x-death"]; !dead {
 		return headers
@@ -144,7 +145,7 @@ func (p *Producer) openRoom(ctx context.Context, room waitingRoom) error {
 	if errors.Is(err, ErrClosed) {
 		return ErrClosed
 	}
-	return fmt.Errorf("%w: no queue for delayed messages: %w", ErrNotSent, err)
+	return fmt.Errorf("%w: can't declare the queue for delayed messages: %w", ErrNotSent, err)
 }
 
 // isOpen reports whether a room was declared recently, on the current connection.

@@ -37,7 +37,7 @@ func parseEndpoints(urls string) ([]endpoint, error) {
 	return list, nil
 }
 
-var errUnreadableURL = errors.New("it can't be read; in a password, / is written %2F, @ %40, # %23, ? %3F and % %25")
+var errUnreadableURL = errors.New("the URL can't be parsed; in a password, write %2F for /, %40 for @, %23 for #, %3F for ? and %25 for %")
 
 func parseEndpoint(text string) (endpoint, error) {
 	uri, err := amqp.ParseURI(text)
@@ -87,9 +87,9 @@ func (e *endpoints) round(lost string) []endpoint {
 	return list
 }
 
-// learn records the client URLs that the broker "from" advertises for its cluster. It keeps only URLs
+// learn records the client URLs that the given broker advertises for its cluster. It keeps only URLs
 // with that broker's scheme, so that a TLS client stays on TLS. It takes only the address from each
-// advertised URL, and copies the rest from the URL of "from". Each non-empty list replaces the
+// advertised URL, and copies the rest from the given broker's URL. Each non-empty list replaces the
 // previous one.
 func (e *endpoints) learn(from endpoint, nodes []string) {
 	way, err := url.Parse(from.url)

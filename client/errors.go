@@ -10,12 +10,13 @@ import (
 var (
 	// ErrClosed is returned by calls on a client or a producer that was closed.
 	ErrClosed = errors.New("client: closed")
-	// ErrNacked is returned when the broker has nacked a message three times, each within a second.
-	// The queue is then full (x-overflow reject-publish), and on MirrorMQ the message is not in it.
+	// ErrNacked is returned when the broker has nacked a message three times, each time within a
+	// second after the message was sent. This means that the queue is full (x-overflow
+	// reject-publish). On MirrorMQ, the message is then not in the queue.
 	//
-	// A nack outside that pattern may mean that the broker could not reach the queue's copies in time,
-	// so the message may be in its queue. The producer keeps retrying the message with the same
-	// sequence number. If the producer has to give up, the error wraps both ErrUnconfirmed and ErrNacked.
+	// Any other nack may mean that the broker could not reach the queue's copies in time, so the
+	// message may be in its queue. The producer keeps retrying the message with the same sequence
+	// number. If the producer has to give up, the error wraps both ErrUnconfirmed and ErrNacked.
 	//
 	// A NotIdempotent producer never retries after a nack. If such a producer returns ErrNacked, the
 	// message may or may not be in the queue.
@@ -24,8 +25,8 @@ var (
 	// or a header has a type that AMQP does not support.
 	ErrInvalid = errors.New("client: this can't be sent")
 	// ErrTimeout is returned for a message that was not confirmed within [ProducerConfig].Timeout.
-	// That time includes the wait for room in the window. The returned error wraps ErrTimeout together
-	// with ErrNotSent or ErrUnconfirmed.
+	// That time includes the wait for room in the producer's window of unconfirmed messages. The
+	// returned error wraps ErrTimeout together with ErrNotSent or ErrUnconfirmed.
 	ErrTimeout = errors.New("client: not confirmed in time")
 	// ErrNotSent means that the context ended or the timeout expired before the message was sent. The
 	// message is in no queue.
@@ -104,8 +105,8 @@ func Reject(err error) error {
 	return &rejection{err}
 }
 
-// isRefusal reports whether a broker closed a channel or a connection because of a request, and not
-// because the broker is stopping (reply codes 320 and 541).
+// isRefusal reports whether a broker closed a channel or a connection because of a request. It
+// returns false for the reply codes 320 and 541, with which a stopping broker closes connections.
 func isRefusal(err error) bool {
 	var reply *BrokerError
 	return errors.As(err, &reply) && reply.Server && reply.Code != amqp.ConnectionForced && reply.Code != amqp.InternalError

@@ -7,8 +7,8 @@ import (
 
 // generation counts the messages that a producer accepted between two calls of Flush.
 type generation struct {
-	live  int           // messages without a result
-	ended chan struct{} // closed when the field "live" reaches 0; nil while messages are still being added
+	live  int           // the number of messages that have no result yet
+	ended chan struct{} // closed when that number reaches 0; nil while messages are still being added
 }
 
 // Flush waits until every message published before the call is confirmed or has failed.

@@ -17,12 +17,13 @@ const abandonAfter = time.Second
 // is wrapped by Reject, the consumer rejects the delivery at once. The consumer leaves a delivery
 // alone if the handler has settled it.
 //
-// ctx ends ConsumerConfig.Drain after the consumer has stopped, so that the handler can finish. If the
-// delivery's connection breaks, the handler keeps running and the message is delivered again.
+// When the consumer stops, the handler's ctx stays valid for ConsumerConfig.Drain, so that the handler
+// can finish. If the delivery's connection breaks, the handler keeps running and the message is
+// delivered again.
 type Handler func(ctx context.Context, d *Delivery) error
 
-// Consume calls handler for each of a queue's deliveries, across reconnects, until ctx ends. It
-// then stops taking deliveries, waits for running handlers (ConsumerConfig.Drain), settles their
+// Consume calls the handler for each of a queue's deliveries, across reconnects, until ctx ends. It
+// then stops taking deliveries, waits up to ConsumerConfig.Drain for running handlers, settles their
 // deliveries, and requeues all other deliveries. It returns:
 //   - nil if ctx ended;
 //   - ErrClosed if the client was closed;
@@ -82,8 +83,8 @@ func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) err
 	return nil
 }
 
-// handle runs the handler for a delivery and settles the delivery. ctx is the consumer's context. The
-// argument "handling" is the context that is passed to handlers.
+// handle runs the handler for a delivery and settles the delivery. The first context belongs to the
+// consumer. The second context is passed to the handler.
 func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Handler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {

@@ -7,7 +7,7 @@ import "fmt"
 const frameOverhead = 1024
 
 // checkTable refuses headers and arguments that amqp091-go can't encode, or would encode as a
-// different value. The argument "name" identifies the table in errors.
+// different value. The given name identifies the table in errors.
 func checkTable(name string, table Headers) error {
 	if len(table) == 0 {
 		return nil
@@ -25,7 +25,7 @@ func validateValue(value any) error {
 	case Headers:
 		for name, inner := range value {
 			if len(name) > maxShort {
-				return invalid("the name of a header has %d bytes: at most %d", len(name), maxShort)
+				return invalid("the name of a header has %d bytes: at most %d are allowed", len(name), maxShort)
 			}
 			if err := validateValue(inner); err != nil {
 				return fmt.Errorf("%w (header %q)", err, name)

@@ -14,7 +14,7 @@ import (
 // link maintains one of a client's connections, and reconnects to another broker when it breaks.
 //
 // One goroutine, link.run, opens and watches connections. Callers get the current connection from
-// link.session, and watch the connection's channel "done" to learn when the connection is gone.
+// link.session. The Go channel session.done is closed when that connection is gone.
 type link struct {
 	role      Role
 	config    *Config
@@ -31,7 +31,7 @@ type link struct {
 	mu struct {
 		sync.Mutex
 		current *session
-		changed chan struct{} // closed when the field "current" or "closed" changes
+		changed chan struct{} // closed when one of the other two fields changes
 		closed  bool
 	}
 }
@@ -159,9 +159,9 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 	}
 }
 
-// round tries each broker once. It stops if a login or vhost is refused, since all brokers would
-// refuse it. A broker may refuse a login by just closing the socket. But a dying broker also closes
-// the socket, so round treats such a close as a refusal only when a second broker does the same.
+// round tries each broker once. It stops if a broker refuses the login or the vhost, since all other
+// brokers would do the same. A broker may refuse a login by just closing the socket. But a dying
+// broker also closes the socket, so a closed socket counts as a refusal only at the second broker.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// maxShort is the largest length of AMQP's short strings: names, keys and
+// maxShort is the maximum length in bytes of AMQP's short strings: names, keys and
 // properties.
 const maxShort = 255
 
@@ -25,11 +25,11 @@ type Message struct {
 	ContentType, ContentEncoding string
 	CorrelationID, ReplyTo       string
 	Type, AppID                  string
-	Timestamp                    time.Time // kept to the second
+	Timestamp                    time.Time // has a precision of one second
 	// MessageID defaults to the producer's name plus the message's sequence number, so that consumers
 	// can recognize a republished message.
 	MessageID string
-	// UserID, unless "", must be the user that is logged in.
+	// UserID must be either empty or the name of the user that is logged in.
 	UserID string
 
 	// Priority takes effect in queues with a MaxPriority.
@@ -98,7 +98,7 @@ func (m *Message) validate() error {
 func checkShort(strings ...shortString) error {
 	for _, short := range strings {
 		if len(short.value) > maxShort {
-			return invalid("%s has %d bytes: at most %d", short.name, len(short.value), maxShort)
+			return invalid("%s has %d bytes: at most %d are allowed", short.name, len(short.value), maxShort)
 		}
 	}
 	return nil

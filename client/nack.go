@@ -6,9 +6,9 @@ const (
 	// A nack that arrives within promptNack after the message was sent is called "prompt". It suggests
 	// a full queue, rather than a broker that timed out waiting for other copies.
 	promptNack = time.Second
-	// maxNacks is the number of prompt nacks after which a message fails. One is not enough: a broker
-	// that is stopping, or whose log has failed, nacks all unconfirmed messages, and a retry may
-	// reach another broker.
+	// maxNacks is the number of prompt nacks after which a message fails. One nack is not enough,
+	// because a broker that is stopping, or whose log has failed, nacks all unconfirmed messages. A
+	// retry may then succeed at another broker.
 	maxNacks = 3
 )
 

@@ -11,23 +11,23 @@ type pending struct {
 	message  Message
 	sequence int64
 	since    time.Time // when the publish call began
-	// observed is the observer's callback for the result.
+	// This is the callback through which the Observer receives the result.
 	observed func(error)
-	// done signals the result to Publish, which then puts this record back in the pool. The channel is
-	// nil for asynchronous publishes, which use the field "promise" instead.
+	// This channel signals the result to Publish, which then puts this record back in the pool. The
+	// channel is nil for asynchronous publishes, which use the promise instead.
 	done    chan struct{}
 	promise promise
 
-	// Guarded by the producer's mu until the message has ended.
-	confirmation *amqp.DeferredConfirmation // nil before it is sent
-	sent         bool                       // sent at least once, perhaps on an earlier connection
+	// The producer's mutex guards the following fields until the message has ended.
+	confirmation *amqp.DeferredConfirmation // nil until the message is sent
+	sent         bool                       // true if sent at least once, perhaps on an earlier connection
 	ended        bool
-	err          error            // set when ended
+	err          error            // the result; set when the message ends
 	returned     *UnroutableError // set if the broker returned the message
-	gone         bool             // only the publisher still refers to the record
+	gone         bool             // true if only the caller of Publish still refers to the record
 	generation   *generation
-	// nacks counts prompt nacks (see promptNack). retryAt is the earliest time for the next retry
-	// after a nack. The field "again" holds the time of the last such retry.
+	// nacks counts prompt nacks (see promptNack). The two times are the earliest time for the next
+	// retry after a nack, and the time of the previous such retry.
 	nacks          int
 	retryAt, again time.Time
 }
@@ -93,7 +93,8 @@ func (d *deque) insert(r *pending) {
 	}
 }
 
-// oldest returns the lowest sequence among messages that have not ended, or 0. O(n).
+// oldest returns the lowest sequence number among the messages that have not ended, or 0 if there
+// are none. O(n).
 func (d *deque) oldest() int64 {
 	for i := range d.len {
 		if r := d.at(i); r != nil && !r.ended {

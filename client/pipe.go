@@ -9,8 +9,8 @@ import (
 const pipeSize = 32 << 10
 
 // pipe buffers writes to the socket of a publishing connection. amqp091-go writes at least once per
-// message, and that system call is the main cost of a small message. A sender that has more to write
-// calls hold. While the pipe is held, it collects up to pipeSize bytes for a single write.
+// message, and that system call is the main cost of a small message. So a sender that has more to
+// write calls pipe.hold. While the pipe is held, it collects up to pipeSize bytes for a single write.
 type pipe struct {
 	net.Conn
 
@@ -22,7 +22,7 @@ type pipe struct {
 }
 
 // Write writes b to the socket, or buffers it while the pipe is held. If a flush fails, the pipe
-// closes the socket so that the reader notices.
+// closes the socket, so that the goroutine that reads from the socket notices the failure.
 func (p *pipe) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

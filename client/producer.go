@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// maxWindow is the largest window, in messages. It is limited because MirrorMQ detects duplicates
-	// only among a producer's newest 8192 sequence numbers.
+	// maxWindow is the largest allowed number of unconfirmed messages. The number is limited because
+	// MirrorMQ detects duplicates only among a producer's newest 8192 sequence numbers.
 	maxWindow     = 4000
 	defaultWindow = 1000
-	// maxProducerName leaves room for the random suffix.
+	// maxProducerName is the maximum length of a configured name. It leaves room for a random suffix.
 	maxProducerName = 200
 )
 
@@ -48,7 +48,7 @@ func (c ProducerConfig) withDefaults() ProducerConfig {
 func (c ProducerConfig) validate() error {
 	var errs []error
 	if len(c.Name) > maxProducerName {
-		errs = append(errs, fmt.Errorf("client: the producer's name has %d bytes: at most %d", len(c.Name), maxProducerName))
+		errs = append(errs, fmt.Errorf("client: the producer's name has %d bytes: at most %d are allowed", len(c.Name), maxProducerName))
 	}
 	if c.Window < 1 || c.Window > maxWindow {
 		errs = append(errs, fmt.Errorf("client: Window %d: must be from 1 to %d", c.Window, maxWindow))
@@ -62,9 +62,9 @@ func (c ProducerConfig) validate() error {
 // Producer publishes messages in order, and republishes the unconfirmed ones after a reconnect. It
 // is safe for concurrent use.
 //
-// Callers hand messages to the goroutine "send", which owns the AMQP channel. The goroutine "settle"
-// processes the confirms. A message is in the waiting list until it is sent, and then in flight. It
-// "ends" when it gets its result: a confirm or an error.
+// Callers hand messages to the goroutine Producer.send, which owns the AMQP channel. The goroutine
+// Producer.settle processes the confirms. A message is in the waiting list until it is sent, and
+// then in the flight list. It "ends" when it gets its result: a confirm or an error.
 type Producer struct {
 	client  *Client
 	link    *link
@@ -74,11 +74,11 @@ type Producer struct {
 	records sync.Pool // of *pending, for Publish
 	blocks  sync.Pool // of *block, for PublishAsync
 
-	wake     chan struct{} // wakes the goroutine "send"
-	sent     chan struct{} // wakes the goroutine "settle"
-	detached chan struct{} // unbuffered; blocks the sender until "settle" is done with a closed AMQP channel
+	wake     chan struct{} // wakes Producer.send
+	sent     chan struct{} // wakes Producer.settle
+	detached chan struct{} // unbuffered; blocks Producer.send until Producer.settle is done with a closed AMQP channel
 
-	running  context.Context // ends with the producer
+	running  context.Context // cancelled when the producer stops
 	cancel   context.CancelFunc
 	stopping chan struct{} // closed when the producer stops accepting messages
 	stop     sync.Once
@@ -87,14 +87,14 @@ type Producer struct {
 	mu struct {
 		sync.Mutex
 		sequence int64
-		// The lists "waiting", "backingOff" and "flight" are ordered by sequence number. Removing a
-		// message from "flight" out of order leaves a nil slot.
+		// The three lists below are ordered by sequence number. Removing a message from the flight
+		// list out of order leaves a nil slot.
 		waiting    deque
 		backingOff deque // nacked, and waiting for a retry
-		flight     deque // sent
-		live       int   // messages that have not ended
-		// generation counts the messages accepted since the last Flush. The field "flushed" holds the
-		// earlier generations that still have messages without a result.
+		flight     deque // sent, and waiting for a confirm
+		live       int   // the number of messages that have not ended
+		// The current generation counts the messages accepted since the last Flush. The slice holds
+		// the earlier generations that still have messages without a result.
 		generation *generation
 		flushed    []*generation
 		channel    *channel // the current channel, or nil
@@ -102,9 +102,9 @@ type Producer struct {
 		// broker close the channel.
 		probing int
 		closed  bool
-		// earlyReturns holds each basic.return that arrived before its message was added to "flight".
+		// earlyReturns holds each basic.return that arrived before its message was in the flight list.
 		earlyReturns []amqp.Return
-		// callbacks holds observer callbacks to run after unlocking. The field "settled" is scratch space
+		// callbacks holds observer callbacks to run after unlocking. The slice of ints is scratch space
 		// for Producer.sweep.
 		callbacks []func()
 		settled   []int
@@ -294,8 +294,8 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 			p.mu.live++
 			record.generation.live++
 			if p.mu.channel == nil || p.mu.live == 1 && p.mu.flight.len > 0 {
-				// Wake the goroutine "settle": the message may time out, or may be confirmed before earlier
-				// messages that were abandoned.
+				// Wake Producer.settle, because the message may time out, or may be confirmed before
+				// earlier messages that were abandoned.
 				signal(p.sent)
 			}
 		}
@@ -382,7 +382,7 @@ func (p *Producer) unlock() {
 }
 
 // finish frees the window slot of a message that is no longer waiting or in flight, and ends the
-// message if needed. The publisher then owns the record. REQUIRES: mu held.
+// message if it has not ended yet. The caller of Publish then owns the record. REQUIRES: mu held.
 func (p *Producer) finish(r *pending, err error) {
 	p.window.leave(r.message.size())
 	if r.done == nil {

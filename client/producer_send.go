@@ -24,7 +24,7 @@ func (p *Producer) send() {
 		p.mu.Unlock()
 		signal(p.sent)
 		if !p.feed(ch, encoder) {
-			withCloseTimeout(func() { _ = ch.Close() }) // Ignore the error: no further result can arrive.
+			withCloseTimeout(func() { _ = ch.Close() }) // Ignore the error: the producer has stopped, so no further result can arrive.
 			break
 		}
 		p.recover(ch)
@@ -49,7 +49,7 @@ func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 		case <-free:
 			r, free = p.take(), nil
 		default: // The broker blocks publishers.
-			signal(p.sent) // Wake the goroutine "settle", because waiting messages may time out.
+			signal(p.sent) // Wake Producer.settle, because waiting messages may time out.
 		}
 		if r == nil {
 			if held {
@@ -100,8 +100,8 @@ func (p *Producer) take() *pending {
 	return r
 }
 
-// isFarAhead reports whether a sequence number is too far ahead of a message that may need a retry.
-// REQUIRES: mu held.
+// isFarAhead reports whether a sequence number is maxSpan or more ahead of a message that may need a
+// retry. REQUIRES: mu held.
 func (p *Producer) isFarAhead(sequence int64) bool {
 	for _, sent := range []*deque{&p.mu.flight, &p.mu.backingOff} {
 		// A message that has its result is not retried, so it doesn't count. Finding the oldest message
@@ -146,10 +146,11 @@ func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 // recover handles a closed channel. It moves the messages in flight back to the front of the
 // waiting list, in order.
 //
-// A broker that closes a channel because of a message does not say which message it was. So the
-// suspects are resent one at a time, and a message fails only if the channel closes while no other
-// message is in flight. A message whose caller has stopped waiting counts as a suspect, but is not
-// resent. If the whole connection was closed, another producer may be the cause, so no message fails.
+// A broker that closes a channel because of a message does not say which message it was. So all
+// unconfirmed messages in flight are suspects, and they are resent one at a time. A message fails
+// only if the channel closes while no other message is in flight. A message whose caller has stopped
+// waiting counts as a suspect, but is not resent. If the whole connection was closed, another
+// producer may be the cause, so no message fails.
 func (p *Producer) recover(ch *channel) {
 	why := awaitClosed(ch)
 	p.detachChannel()
@@ -187,8 +188,8 @@ func (p *Producer) recover(ch *channel) {
 	signal(p.sent)
 }
 
-// detachChannel takes the channel out of use. It waits until the settle goroutine has stopped
-// reading the channel, and has processed all events that it read.
+// detachChannel takes the channel out of use. It waits until Producer.settle has stopped reading
+// from the channel, and has processed all events that it has read.
 func (p *Producer) detachChannel() {
 	p.mu.Lock()
 	p.mu.channel = nil

@@ -15,9 +15,9 @@ const lateConfirm = 10 * time.Millisecond
 // stops.
 //
 // With amqp091-go, a goroutine can wait for only one confirm at a time. Confirms mostly arrive in
-// order, so settle waits for the oldest message's confirm and then collects all confirms that have
-// arrived. While that confirm is late, settle checks the other messages periodically, so that a stuck
-// queue does not delay publishes to other queues.
+// order, so this goroutine waits for the oldest message's confirm and then collects all confirms that
+// have arrived. If the oldest message's confirm is late, the goroutine checks the other messages
+// periodically, so that a stuck queue does not delay publishes to other queues.
 func (p *Producer) settle() {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
@@ -57,11 +57,11 @@ func (p *Producer) settle() {
 	}
 }
 
-// front describes the events that settle waits for.
+// front describes the events that Producer.settle waits for.
 type front struct {
-	channel   *channel        // nil while there is none
-	confirmed <-chan struct{} // closed when the oldest message in flight is settled; nil if there is none
-	sequence  int64           // that message's sequence
+	channel   *channel        // the producer's AMQP channel; nil while there is none
+	confirmed <-chan struct{} // closed when the oldest message in flight is settled; nil if there is no such message
+	sequence  int64           // the sequence number of the oldest message in flight
 	busy      bool            // true if some messages have no result yet
 }
 
@@ -79,19 +79,20 @@ func (p *Producer) front() front {
 	return f
 }
 
-// dropEmpty removes the nil slots at the front of flight. REQUIRES: mu held.
+// dropEmpty removes the nil slots at the front of the flight list. REQUIRES: mu held.
 func (p *Producer) dropEmpty() {
 	for flight := &p.mu.flight; flight.len > 0 && flight.at(0) == nil; {
 		flight.pop()
 	}
 }
 
-// lost reports whether a settled message is unconfirmed and its channel is gone. REQUIRES: mu held.
+// lost reports whether the broker has not acked a message and the message's channel is gone.
+// REQUIRES: r.settled() is true, and mu is held.
 func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
-// sweep ends the settled messages at the front of the flight list. If the argument "all" is true, it
+// sweep ends the settled messages at the front of the flight list. If its argument is true, it
 // checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
@@ -115,8 +116,8 @@ func (p *Producer) sweep(all bool) {
 		break
 	}
 	p.mu.settled = settled
-	// Read the returns after checking the confirms. A message's basic.return arrives before its confirm,
-	// so this order misses no return of a confirmed message.
+	// Read the returns only after checking the confirms. A message's basic.return arrives before its
+	// confirm, so the return of every message that was found to be confirmed has already arrived.
 	p.noteReturns(p.mu.channel)
 	for _, i := range settled {
 		r := flight.at(i)
@@ -135,7 +136,7 @@ func (p *Producer) sweep(all bool) {
 		flight.compact()
 	}
 	if p.mu.waiting.len > 0 {
-		signal(p.wake) // The send goroutine may be waiting because of maxSpan.
+		signal(p.wake) // Producer.send may be waiting because of maxSpan.
 	}
 }
 
@@ -196,7 +197,7 @@ func (p *Producer) claim(r *pending) {
 	}
 }
 
-// isReturned reports whether the argument "back" is the basic.return for the message r.
+// isReturned reports whether the given basic.return belongs to the message r.
 func (p *Producer) isReturned(r *pending, back *amqp.Return) bool {
 	if !p.config.NotIdempotent {
 		return back.Headers[sequenceHeader] == r.sequence
@@ -212,9 +213,9 @@ func newUnroutableError(back *amqp.Return) *UnroutableError {
 	return &UnroutableError{int(back.ReplyCode), back.ReplyText, back.Exchange, back.RoutingKey}
 }
 
-// expire fails the messages that exceed the producer's Timeout, and retries nacked messages whose
-// backoff has expired. A timed-out message stays in flight until it is settled, but is not resent.
-// O(pending messages).
+// expire fails the messages that are older than the producer's Timeout, and retries nacked messages
+// whose backoff has expired. A message that times out in flight stays in the flight list until the
+// broker confirms or nacks it, or the channel closes. It is not resent. O(pending messages).
 func (p *Producer) expire() {
 	now := time.Now()
 	p.mu.Lock()

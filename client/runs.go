@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// runs is a set of delivery tags, stored as ascending ranges. Its size depends on the number of
-// gaps, not on the number of tags. The zero value is empty.
+// runs is a set of delivery tags, stored as ascending ranges of consecutive tags ("runs"). Its size
+// depends on the number of gaps, not on the number of tags. The zero value is empty.
 type runs []run
 
 type run struct{ first, last uint64 }

@@ -10,7 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// closeTimeout is how long a broker may take to answer a close.
+// closeTimeout is how long a broker may take to answer a request to close a channel or a connection.
 const closeTimeout = 3 * time.Second
 
 // errLost is the error for a connection that ended without a reason.
@@ -22,7 +22,7 @@ type session struct {
 	from endpoint
 	pipe *pipe         // conn's socket
 	done chan struct{} // closed when the connection is gone
-	err  error         // why the connection ended; set before the channel "done" is closed
+	err  error         // why the connection ended; set before session.done is closed
 
 	mu struct {
 		sync.Mutex
@@ -52,7 +52,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // a call of release stops ctx from interrupting the raw socket
+	release := func() bool { return true } // After this function is called, ctx no longer interrupts the socket.
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {
@@ -62,13 +62,14 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 				return nil, err
 			}
 			raw = &pipe{Conn: socket}
-			// The library clears the deadline once the connection is open.
+			// When ctx ends, an expired deadline interrupts the handshake. amqp091-go clears the
+			// deadline once the connection is open.
 			release = context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 			return raw, nil
 		},
 	}
 	if c.TLS != nil {
-		config.TLSClientConfig = c.TLS.Clone() // Clone it, because the library sets the server's name in it.
+		config.TLSClientConfig = c.TLS.Clone() // Clone the TLS config, because amqp091-go sets the server's name in it.
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
@@ -77,7 +78,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 		err = context.Cause(ctx)
 	}
 	if err != nil && raw != nil {
-		_ = raw.Close() // The library leaves the socket open if the handshake got stuck.
+		_ = raw.Close() // amqp091-go leaves the socket open if the handshake got stuck.
 	}
 	return conn, raw, err
 }

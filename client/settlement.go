@@ -30,8 +30,8 @@ type settlements struct {
 		closed bool
 	}
 
-	// These fields are owned by the goroutine "run". All tags up to "low" are settled. The set "ahead"
-	// holds the settled tags above "low".
+	// The goroutine settlements.run owns these two fields. The first is the tag up to which all tags
+	// are settled. The second holds the settled tags above that tag.
 	low   uint64
 	ahead runs
 }

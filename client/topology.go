@@ -48,7 +48,8 @@ const (
 	RejectPublishDLX Overflow = "reject-publish-dlx"
 )
 
-// DeadLetter says where a queue sends messages that are rejected, expire, or overflow it.
+// DeadLetter says where a queue sends the messages that are rejected, that expire, or that it drops
+// because it is full.
 type DeadLetter struct {
 	// Exchange receives the dead letters. With the default exchange "", RoutingKey names the queue.
 	Exchange string
@@ -65,8 +66,8 @@ type Queue struct {
 	// Type is ClassicQueue, QuorumQueue or "".
 	Type string
 	// A Transient queue need not survive a broker restart. An Exclusive queue belongs to this client
-	// and is deleted with its connection. An AutoDelete queue is deleted with its last consumer. If one
-	// of these queues was deleted and a reconnect recreates it, the queue is empty.
+	// and is deleted with the client's connection. An AutoDelete queue is deleted when its last consumer
+	// leaves. If one of these queues was deleted and a reconnect recreates it, the queue is empty.
 	Transient, Exclusive, AutoDelete bool
 	// AckQuorum decides when a publish is confirmed: "leader", "majority", "all" or a
 	// number of copies on disk. MirrorMQ only.
@@ -76,7 +77,8 @@ type Queue struct {
 	Copies int
 	// TTL is how long a message may wait in the queue. A message's own TTL may be shorter.
 	TTL time.Duration
-	// Expires deletes the queue after this long without a consumer, get or declare.
+	// Expires makes the broker delete the queue when it has been unused for this long: it has had no
+	// consumer, and no client has sent basic.get or queue.declare for it.
 	Expires time.Duration
 	// MaxLength bounds the number of ready messages, and MaxBytes the total size of their bodies.
 	// Messages that consumers hold don't count. Overflow says what happens at the limit. By default the
@@ -86,7 +88,7 @@ type Queue struct {
 	// DeadLetter receives the messages that leave the queue without an ack.
 	DeadLetter *DeadLetter
 	// MaxPriority is the highest Message.Priority that the queue distinguishes. Higher priorities are
-	// delivered first. A QuorumQueue does not support it.
+	// delivered first. A QuorumQueue does not support this field.
 	MaxPriority uint8
 	// DeliveryLimit is how many times a QuorumQueue redelivers a message. After that the message is
 	// dead-lettered or dropped.
@@ -98,7 +100,7 @@ type Queue struct {
 	Arguments Headers
 }
 
-// UniqueName returns a unique queue name: prefix followed by 26 random letters and digits.
+// UniqueName returns a unique queue name: the prefix followed by 26 random letters and digits.
 func UniqueName(prefix string) string { return prefix + rand.Text() }
 
 func (q Queue) id() declarationID { return declarationID{"queue", q.Name} }

@@ -29,8 +29,8 @@ func newWindow(count int, bytes int64) *window {
 }
 
 // enter reserves room for a message of the given size. It returns ctx's cause if ctx ends, ErrClosed
-// if the channel "stopping" is closed, and ErrTimeout after the duration "patience". A negative
-// duration means no timeout.
+// if the given channel is closed, and ErrTimeout after the given duration. A negative duration
+// means no timeout.
 func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64, patience time.Duration) error {
 	var late alarm // The timer is set only if the caller has to wait.
 	defer late.release()
@@ -77,7 +77,7 @@ func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64
 			return err
 		}
 	}
-	w.release(size) // The caller was admitted meanwhile.
+	w.release(size) // The caller was admitted meanwhile, so give back the reserved bytes.
 	return err
 }
 
@@ -88,7 +88,7 @@ var timers = sync.Pool{New: func() any {
 	return t
 }}
 
-// alarm is a pooled timer that starts on the first call of its method set. It never fires if that
+// alarm is a pooled timer that starts on the first call of alarm.set. It never fires if that
 // method is given a negative duration.
 type alarm struct{ timer *time.Timer }
 

@@ -7,7 +7,8 @@
 //		…
 //	}
 //
-// The broker syncs nothing to disk unless Fsync is given, since tests have no power failures.
+// The broker syncs nothing to disk unless the option Fsync is given, since tests have no power
+// failures.
 package mirrormqtest
 
 import (
@@ -45,8 +46,8 @@ func HTTP() Option { return func(c *broker.Config) { c.HTTP = "127.0.0.1:0" } }
 // Fsync makes the broker sync to disk before it confirms, as in production.
 func Fsync() Option { return func(c *broker.Config) { c.Fsync = "always" } }
 
-// Full makes the broker treat its disk as full. It blocks publishers (connection.blocked), and
-// everything else still works.
+// Full makes the broker treat its disk as full. The broker then blocks publishers
+// (connection.blocked), and everything else still works.
 func Full() Option { return func(c *broker.Config) { c.DiskFreeLimit = math.MaxInt64 } }
 
 // Dir sets the data directory, so that a test can restart a broker on the same data. Default: a

@@ -10,14 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// destination is the target or source of a message, named by the conventions for RabbitMQ.
+// destination is the target or source of a message. Its names follow OpenTelemetry's conventions
+// for RabbitMQ.
 type destination struct {
 	name string
-	// template is like the field "name", but per-client queue names are replaced by the placeholder
-	// {generated}. It is used in the names of spans.
+	// The template is the same as the name, except that the names of per-client queues are replaced
+	// by the placeholder {generated}. It is used in the names of spans.
 	template string
-	// bounded is the name of the exchange or queue, or the placeholder for a per-client queue.
-	// Metrics use this field instead of "name", because routing keys may contain ids, and each id would
+	// This field holds the name of the exchange or queue, or the placeholder for a per-client queue.
+	// Metrics use it instead of the full name, because routing keys may contain ids, and each id would
 	// create a time series.
 	bounded string
 }
@@ -38,7 +39,7 @@ func (r *replies) sentTo(m *client.Message) destination {
 	key := r.template(m.RoutingKey)
 	return destination{
 		name: join(m.Exchange, m.RoutingKey, ""), template: join(m.Exchange, key, ""),
-		// The default exchange's keys are names of queues.
+		// With the default exchange, the routing key is the name of a queue.
 		bounded: cmp.Or(m.Exchange, key, defaultExchange),
 	}
 }
@@ -85,8 +86,8 @@ func (d destination) label() attribute.KeyValue {
 	return attribute.String(nameKey, d.bounded)
 }
 
-// maxReplies bounds each of the two sets of reply queue names that the type "replies" keeps: the
-// current set and the previous one.
+// maxReplies limits the number of reply queue names in a set. A value of type replies keeps two such
+// sets: the current one and the previous one.
 const maxReplies = 4096
 
 // replies remembers the queue names in the reply_to property of recent messages. Each client that

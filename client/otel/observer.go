@@ -43,8 +43,8 @@ type observer struct {
 	replies replies
 }
 
-// NewObserver returns an observer for client.Config. If the meter refuses an instrument, the error
-// goes to OpenTelemetry's error handler, and that instrument records nothing.
+// NewObserver returns an observer for client.Config. If the meter refuses to create an instrument,
+// the error goes to OpenTelemetry's error handler, and that instrument records nothing.
 func NewObserver(c Config) client.Observer {
 	if c.TracerProvider == nil {
 		c.TracerProvider = upstream.GetTracerProvider()

@@ -28,7 +28,7 @@ func hangups() <-chan os.Signal {
 	terminal, err := os.Open("/dev/tty")
 	if err == nil {
 		_ = terminal.Close()
-		if !signal.Ignored(syscall.SIGHUP) { // nohup ignores the signal.
+		if !signal.Ignored(syscall.SIGHUP) { // Under nohup the signal is ignored, so it can be used for reloads.
 			return nil
 		}
 	}
@@ -64,7 +64,8 @@ func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
 	logger.Info("SIGHUP: certificates, secrets and the log level are up to date", "log level", logger.Handler().(adjustable).level.Level())
 }
 
-// readAgain reads the command line, variables and the configuration file as serve does.
+// readAgain reads the command line, the environment variables and the configuration file in the
+// same way as the serve command.
 func readAgain(c *cli.Context) (again *cli.Context, config broker.Config, err error) {
 	command := Command()
 	command.Action = func(c *cli.Context) (err error) {

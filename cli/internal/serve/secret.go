@@ -38,7 +38,8 @@ func clusterSecret(c *cli.Context) (string, error) {
 	return secret, err
 }
 
-// passwordFile reads a password from the file at path. flag is the flag that gave the path.
+// passwordFile reads a password from the file at path. The first argument names the command-line
+// flag that gave the path.
 func passwordFile(flag, path string) (string, error) {
 	file, err := files.OpenNamed(flag, path)
 	if err != nil {
@@ -63,8 +64,8 @@ func (f configFile) preferGiven(c *cli.Context) error {
 }
 
 // localSecret creates the secret file of a local cluster if the file is missing. The cluster needs
-// a secret because other users of this machine can reach its ports. localSecret returns the flags
-// that point to the file, or nil if the user has supplied a secret.
+// a secret because other users of this machine can reach the brokers' ports. localSecret returns the
+// flags that point to the file, or nil if the user has supplied a secret.
 func localSecret(data string, given []string) ([]string, error) {
 	own := func(arg string) bool { return strings.HasPrefix(strings.TrimLeft(arg, "-"), "cluster-secret") }
 	if slices.ContainsFunc(given, own) || os.Getenv("MIRRORMQ_CLUSTER_SECRET") != "" || os.Getenv("MIRRORMQ_CLUSTER_SECRET_FILE") != "" {

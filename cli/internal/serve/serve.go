@@ -36,9 +36,9 @@ Under light load the broker runs on one processor, unless GOMAXPROCS is set.
 
 By default the broker listens on loopback only. The user guest (password guest) may
 log in only from this machine. Create other users with mirrormq user add. If you
-can't run commands on this machine, create the first user with --admin-user. That
-flag is ignored once a user other than guest exists. It also deletes guest, unless
-guest's password was changed.
+can't run commands on this machine, create the first user with --admin-user. The
+broker then deletes guest, unless guest's password was changed. The flag is ignored
+once a user other than guest exists.
 
 Examples:
    mirrormq serve --data ./data
@@ -62,7 +62,7 @@ func serve(c *cli.Context) error {
 	if c.Bool("check") {
 		return file.origins.locate(checkServing(c, config))
 	}
-	// Keep running if the process that reads the log exits.
+	// Keep running even if the process that reads the broker's log output exits.
 	signal.Ignore(syscall.SIGPIPE)
 	received := hangups()
 	stopProfiler, err := startProfiler(c.String("pprof"), config.Logger)
@@ -71,7 +71,7 @@ func serve(c *cli.Context) error {
 	}
 	defer stopProfiler()
 	if other := brokerBelow(config.Data); other != "" {
-		config.Logger.Warn("the data directory belongs to a cluster on this machine, whose messages this broker doesn't have; to start that cluster, run mirrormq cluster", "data", config.Data, "has", other)
+		config.Logger.Warn("the data directory belongs to a cluster on this machine, and this broker doesn't have that cluster's messages; to start the cluster, run mirrormq cluster", "data", config.Data, "other broker's data", other)
 	}
 	following, stopFollowing := context.WithCancel(c.Context)
 	defer stopFollowing()
@@ -121,7 +121,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			running = false
 		}
 	}
-	if !errors.Is(failed, broker.ErrNewcomer) { // After STOPPING, systemd expects the process to exit.
+	if !errors.Is(failed, broker.ErrNewcomer) { // A newcomer restarts in this process, but after STOPPING systemd expects the process to exit.
 		systemd.stopping(c.Duration("stop-timeout"))
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))
@@ -130,7 +130,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	switch {
 	case errors.Is(failed, broker.ErrNewcomer):
 		return failed
-	case errors.Is(failed, broker.ErrRemoved): // The operator asked for this, so a supervisor should not restart the broker.
+	case errors.Is(failed, broker.ErrRemoved): // The operator removed the broker. Exit with success, so that a supervisor doesn't restart it.
 		ui.Say(c, "%s is no longer a member of its cluster, and has stopped; its data directory can be deleted", c.String("name"))
 		return nil
 	case errors.Is(failed, broker.ErrLost):
@@ -138,7 +138,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	case errors.Is(failed, log.ErrDamaged):
 		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "the broker failed: %w", failed)
 	case failed != nil:
-		return exit.Errorf(exit.Failure, cmp.Or(diskHint(failed), "nothing that was confirmed is lost; repair the cause and start it again"), "the broker failed: %w", failed)
+		return exit.Errorf(exit.Failure, cmp.Or(diskHint(failed), "nothing that was confirmed is lost; fix the cause and start the broker again"), "the broker failed: %w", failed)
 	case errors.Is(err, context.DeadlineExceeded):
 		return exit.Errorf(exit.Timeout, "nothing that was confirmed is lost; the next start replays the log", "the broker did not stop within %v", c.Duration("stop-timeout"))
 	}
@@ -149,7 +149,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 func startError(err error) error {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
-		return exit.Errorf(exit.Usage, "its messages are at the other brokers; to join again: empty the data directory, and run mirrormq serve --join", "%w", err)
+		return exit.Errorf(exit.Usage, "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join", "%w", err)
 	case errors.Is(err, broker.ErrLost):
 		return exit.Errorf(exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
 	case errors.Is(err, broker.ErrDefinitions):
@@ -163,7 +163,7 @@ func startError(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
 	}
-	// Set the exit code here: exit.Classify would report a listener's error as a lost connection.
+	// Set the exit code here, because exit.Classify would report a listener's error as a lost connection.
 	return exit.Errorf(exit.Failure, diskHint(err), "%w", err)
 }
 

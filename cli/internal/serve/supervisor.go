@@ -14,13 +14,13 @@ import (
 // supervisor reports the broker's state to systemd, or to any service manager that speaks systemd's
 // protocol. It sends to NOTIFY_SOCKET, and does nothing if that variable is unset.
 //
-// systemd's watchdog starts with the first call of the method "ready". The watchdog must be fed
-// from then until the broker stops, even while the broker is waiting. The methods must not be
-// called concurrently.
+// systemd's watchdog starts with the first call of supervisor.ready. From then until the broker
+// stops, the supervisor must feed the watchdog, even while the broker waits for other brokers. The
+// methods must not be called concurrently.
 type supervisor struct {
 	logger *slog.Logger
-	asked  atomic.Pointer[supervised] // the broker polled by the method "follow"
-	end    func()                     // stops "follow" and waits for it; nil until "follow" starts
+	asked  atomic.Pointer[supervised] // the broker that supervisor.follow polls
+	end    func()                     // stops supervisor.follow and waits for it; nil until it has started
 }
 
 // supervised is the part of a broker that the supervisor uses.
@@ -43,9 +43,10 @@ func (s *supervisor) tell(state string) {
 	}
 }
 
-// ready notifies the supervisor that the broker has started. It is also called while the broker
-// waits for other brokers. Without that call, starting the brokers one at a time would hang. The
-// first call starts periodic status reports, which continue until ctx ends or the broker stops.
+// ready notifies the service manager that the broker has started. It is also called while the broker
+// still waits for other brokers. Without that early call, a script that starts the brokers one at a
+// time would hang at the first broker. The first call starts periodic status reports, which continue
+// until ctx ends or the broker stops.
 func (s *supervisor) ready(ctx context.Context, b supervised) {
 	s.watched(b)
 	s.tell(daemon.SdNotifyReady + "\nSTATUS=" + b.Condition())
@@ -72,7 +73,8 @@ func (s *supervisor) reloading() {
 	s.tell(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() + "STATUS=reloading the configuration")
 }
 
-// stopping announces a stop, and extends the supervisor's timeout to cover the given stop time.
+// stopping announces that the broker is stopping. It extends the service manager's timeout, so
+// that the stop may take the given time.
 func (s *supervisor) stopping(patience time.Duration) {
 	s.release()
 	s.tell(fmt.Sprintf("%s\nSTATUS=stopping\nEXTEND_TIMEOUT_USEC=%d", daemon.SdNotifyStopping, (patience + 5*time.Second).Microseconds()))
@@ -90,7 +92,7 @@ func (s *supervisor) release() {
 func (s *supervisor) follow(ctx context.Context) {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		s.logger.Warn("no watchdog", "err", err)
+		s.logger.Warn("the broker can't read the watchdog settings, and will not feed the watchdog", "err", err)
 	}
 	watched := interval > 0
 	if interval /= 4; !watched {

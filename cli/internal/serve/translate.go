@@ -27,7 +27,7 @@ standard input. For users, queues and policies, use mirrormq definitions import.
 
 Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
 If leaving out a setting would weaken security, the command names it, writes no YAML
-and ends with exit code 2. --allow-weaker confirms that you accept this.
+and ends with exit code 2. To accept the weaker security, pass --allow-weaker.
 
 Examples:
    mirrormq translate /etc/rabbitmq/rabbitmq.conf > mirrormq.yaml
@@ -105,7 +105,7 @@ func translated(t rabbitconf.Translation) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if strings.Contains(f.Value, "\n") { // Quote it, or the trailing comment would become part of a YAML block scalar.
+		if strings.Contains(f.Value, "\n") { // Quote the value, or the trailing comment would become part of a YAML block scalar.
 			value = fmt.Appendf(nil, "%q", f.Value)
 		}
 		from := f.Note

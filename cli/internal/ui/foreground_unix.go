@@ -9,7 +9,7 @@ import (
 )
 
 // inForeground reports whether this command is the foreground job of the terminal w. It returns
-// false for the terminal of another session.
+// false if w is the terminal of another session.
 func inForeground(w io.Writer) bool {
 	f, ok := w.(interface{ Fd() uintptr })
 	if !ok {

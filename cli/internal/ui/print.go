@@ -25,7 +25,7 @@ func WarnOfBlanks(c *cli.Context, names ...string) {
 func StatusPrinter(w io.Writer) func(format string, args ...any) {
 	begin := ""
 	if IsTerminal(w) {
-		begin = "\r" + ClearLine // There may be a line of progress.
+		begin = "\r" + ClearLine // The terminal may be showing a progress line.
 	}
 	return func(format string, args ...any) { _, _ = fmt.Fprintln(w, begin+Visible(fmt.Sprintf(format, args...))) }
 }
@@ -54,7 +54,7 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 	return err
 }
 
-// PrintJSON prints v indented.
+// PrintJSON prints v as indented JSON.
 func PrintJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(Escaping(w))
 	e.SetIndent("", "  ")

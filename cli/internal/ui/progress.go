@@ -23,14 +23,14 @@ type Progress struct {
 
 	mu struct {
 		sync.Mutex
-		drawn bool // the current line shows the progress
-		taken bool // other output has left a partial line
+		drawn bool // true if the terminal's current line shows the progress
+		taken bool // true if other output has left an unfinished line on the terminal
 	}
 }
 
-// StartProgress draws on w five times a second until Stop is called. It draws only if w is a
-// terminal and the command is in the foreground, because a background job would overwrite the
-// user's typing. The first draw is delayed, so a short command shows no bar.
+// StartProgress draws a progress line on w five times a second until Stop is called. It draws only
+// if w is a terminal and the command is in the foreground, because a background job would overwrite
+// the user's typing. The first draw is delayed, so a command that ends quickly shows no bar.
 func StartProgress(w io.Writer, wanted bool, line func(took time.Duration, width int) string) *Progress {
 	p := &Progress{w: w, line: line, started: time.Now(), quit: make(chan struct{})}
 	if !wanted || !IsTerminal(w) || os.Getenv("TERM") == "dumb" {
@@ -75,7 +75,7 @@ func (p *Progress) clear() {
 	p.mu.drawn = false
 }
 
-// Stop clears the line.
+// Stop ends the drawing and erases the progress line.
 func (p *Progress) Stop() {
 	p.once.Do(func() { close(p.quit) })
 	p.done.Wait()
@@ -102,7 +102,7 @@ func (b *besideWriter) Write(text []byte) (int, error) {
 func MessagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration, width int) string {
 	return func(took time.Duration, width int) string {
 		n := int64(0)
-		for _, count := range counts { // Use the first non-zero count: without confirms, the settled count stays 0.
+		for _, count := range counts { // Use the first non-zero count. Without confirms, the count of settled messages stays 0.
 			if n = count.Load(); n > 0 {
 				break
 			}
@@ -111,9 +111,9 @@ func MessagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration,
 	}
 }
 
-// ProgressLine formats the progress (n messages out of total) as a bar, with as many figures as fit
-// into width. total is 0 if unknown. The rate is the first figure to be left out, because the
-// command's final summary also shows the rate.
+// ProgressLine formats the progress (n messages out of a total) as a bar, with as many figures as fit
+// into the given width. A total of 0 means that the total is unknown. The rate is the first figure
+// to be left out, because the command's final summary also shows the rate.
 func ProgressLine(n, total int64, took time.Duration, width int) string {
 	speed := "  " + PerSecond(n, took)
 	if total == 0 {

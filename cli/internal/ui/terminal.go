@@ -116,7 +116,7 @@ const ClearLine = "\x1b[K"
 // Size is the size of a terminal, in characters.
 type Size struct{ Width, Height int }
 
-// SizeOf returns the size of the terminal w, or 80 by 24 if it is unknown.
+// SizeOf returns the size of the terminal w, or 80 by 24 if the size is unknown.
 func SizeOf(w io.Writer) Size {
 	if f, ok := w.(interface{ Fd() uintptr }); ok {
 		if width, height, err := term.GetSize(int(f.Fd())); err == nil && width > 0 && height > 0 {

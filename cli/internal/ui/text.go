@@ -32,9 +32,9 @@ func ProgramName() string {
 	return "mirrormq"
 }
 
-// AsTyped replaces "mirrormq" with ProgramName in the commands that are suggested in text. The
-// reason is that a user who has just built the program types ./mirrormq. Paths that end in
-// "mirrormq" are left alone.
+// AsTyped replaces "mirrormq" with ProgramName in the commands that a text suggests. This helps a
+// user who has just built the program and must type ./mirrormq. Paths that end in "mirrormq" are
+// left alone.
 func AsTyped(text string) string {
 	if ProgramName() == "mirrormq" {
 		return text
