@@ -76,7 +76,7 @@ func (c Config) validate() error {
 	switch brokers := len(c.Cluster); {
 	case len(c.Join) > 0: // The cluster determines the number of copies.
 	case brokers == 0 && c.Copies > 1:
-		refuse("copies %d: a broker alone has one", c.Copies)
+		refuse("copies %d: a standalone broker has only one copy", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
 		refuse("copies %d: must be from 1 to the number of brokers in the cluster, which is %d", c.Copies, brokers)
 	}

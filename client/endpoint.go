@@ -50,7 +50,7 @@ func parseEndpoint(text string) (endpoint, error) {
 		return endpoint{}, fmt.Errorf("client: a URL looks like amqp://user:password@host:5672/vhost: %w", err)
 	}
 	if uri.Port > math.MaxUint16 {
-		return endpoint{}, fmt.Errorf("client: a URL looks like amqp://user:password@host:5672/vhost: port %d: 65535 is the last", uri.Port)
+		return endpoint{}, fmt.Errorf("client: a URL looks like amqp://user:password@host:5672/vhost: port %d: the highest port is 65535", uri.Port)
 	}
 	return endpoint{text, net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), uri.Username, uri.Vhost}, nil
 }

@@ -17,7 +17,7 @@ var (
 	ErrNotLeader = errors.New("replicate: not the leader of the group")
 	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted. The owner tries
 	// again after the next Advance that applies something.
-	ErrBusy = errors.New("replicate: too much is proposed and not applied")
+	ErrBusy = errors.New("replicate: too many bytes are proposed and not yet applied")
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
 	// installed, or when an Advance is due.
 	ErrInstalling = errors.New("replicate: another checkpoint is being installed")

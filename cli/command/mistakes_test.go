@@ -33,11 +33,11 @@ func TestMistypedCommandsGetASuggestion(t *testing.T) {
 		"publish q --file .":           "--file . is a directory",
 		"publish q x --confirm false":  "write --confirm=false",
 		"publish q x --expiration -5s": "--expiration -5s: must not be negative",
-		"publish q x --url amqp://127.0.0.1:99999":     "port 99999: 65535 is the last",
-		"queue declare q --url amqp://127.0.0.1:99999": "port 99999: 65535 is the last",
-		"status --api http://127.0.0.1:99999":          "port 99999: 65535 is the last",
+		"publish q x --url amqp://127.0.0.1:99999":     "port 99999: the highest port is 65535",
+		"queue declare q --url amqp://127.0.0.1:99999": "port 99999: the highest port is 65535",
+		"status --api http://127.0.0.1:99999":          "port 99999: the highest port is 65535",
 		"status --api 127.0.0.1:15672":                 `--api "127.0.0.1:15672": not an HTTP URL`,
-		"serve --amqp 127.0.0.1:99999":                 `"99999" is no port`,
+		"serve --amqp 127.0.0.1:99999":                 `"99999" is not a port`,
 		"serve --amqp 5672":                            "write HOST:PORT",
 		"serve --admin-user x --admin-password-file .": "--admin-password-file . is a directory",
 		"cluster 5":             "the number of brokers is --brokers",
@@ -51,7 +51,7 @@ func TestBlanksAroundNamesCauseAWarning(t *testing.T) {
 	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	t.Setenv("MIRRORMQ_API", api)
-	const blank = `"q " begins or ends with a blank, which counts`
+	const blank = `"q " begins or ends with white space, which is part of the value`
 	for _, c := range []struct {
 		code int
 		args []string

@@ -30,7 +30,7 @@ func Parse(s string) (int64, error) {
 	}
 	f, err := strconv.ParseFloat(number, 64)
 	if err != nil || f < 0 || math.IsNaN(f) || f*factor >= math.MaxInt64 {
-		return 0, fmt.Errorf("%q is no size; write 4096, 64KiB, 16MiB or 2GB", s)
+		return 0, fmt.Errorf("%q is not a size; write it like 4096, 64KiB, 16MiB or 2GB", s)
 	}
 	return int64(f * factor), nil
 }

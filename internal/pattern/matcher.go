@@ -35,7 +35,7 @@ func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	m := &Matcher{}
 	flags, text := cutFlags(text)
 	if later := laterFlags(text); later != "" {
-		return nil, fmt.Errorf("in an expression with lookaheads, flags can only stand at the beginning: %q", later)
+		return nil, fmt.Errorf("in an expression with lookaheads, flags can only be at the beginning: %q", later)
 	}
 	for _, part := range split(text) {
 		a, err := newAlternative(flags, part, maxSteps)
@@ -137,7 +137,7 @@ func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
 // compileOwn is like Compile, but returns a clear error for a misplaced lookahead.
 func compileOwn(text string, maxSteps int) (*regexp.Regexp, error) {
 	if at := nextLookahead(text); at >= 0 {
-		return nil, fmt.Errorf("a lookahead can only stand at the beginning of the expression or of an alternative: %q", text[at:])
+		return nil, fmt.Errorf("a lookahead can only be at the beginning of the expression or of an alternative: %q", text[at:])
 	}
 	return Compile(text, maxSteps)
 }

@@ -36,7 +36,7 @@ func CheckListening(address string) error {
 		return errors.New("write HOST:PORT, as in 127.0.0.1:5672; put an IPv6 host in [brackets]")
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
-		return fmt.Errorf("%q is no port: from 0, for a free one, to 65535", port)
+		return fmt.Errorf("%q is not a port: want a number from 0 to 65535 (0 picks a free port)", port)
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func (v *vhostRequest) problem() string {
 	switch v.Tracing {
 	case nil, false, "false":
 	case true, "true":
-		return "tracing: messages can't be traced here"
+		return "tracing: MirrorMQ does not support message tracing"
 	default:
 		return "tracing: want true or false"
 	}

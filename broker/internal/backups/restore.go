@@ -204,9 +204,9 @@ func (j *restoration) undo(ctx context.Context) string {
 	case ctx.Err() != nil || left.Load() > 0:
 		return fmt.Sprintf("; some of the %d queues that the restore created still exist and hold only part of their messages: delete those queues", len(j.made))
 	case j.done.Messages > 0 && len(j.plan.existing) > 0:
-		return "; the queues that were made are deleted again, and existing queues may have received some messages"
+		return "; the queues that the restore created were deleted, and existing queues may have received some messages"
 	}
-	return "; the queues that were made are deleted again"
+	return "; the queues that the restore created were deleted"
 }
 
 // changes batches ops for the topology.

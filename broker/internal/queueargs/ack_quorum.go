@@ -137,7 +137,7 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	case !ok || n < 1:
 		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.copies)
 	case n > int64(k.copies):
-		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies that there are", AckQuorumKey, n, k.copies)
+		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.copies)
 	case n == 1:
 		// With a single copy, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
 		// mean that the header does not raise the quorum.

@@ -31,7 +31,7 @@ func (l *Loop) checkPause(now time.Time) bool {
 	}
 	long := stood > electionTimeout
 	if long {
-		l.config.Logger.Warn("the group stood still", "group", l.config.Name, "for", stood)
+		l.config.Logger.Warn("the group was paused", "group", l.config.Name, "for", stood)
 		l.consensus.Paused()
 	}
 	l.lastRound = now

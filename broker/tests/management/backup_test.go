@@ -202,7 +202,7 @@ func TestFailedRestoreCanBeRetried(t *testing.T) {
 	saved := bt.BackupOf(t, from, "")
 	for _, bad := range [][]byte{saved[:len(saved)-1], saved[:len(saved)/2], append(bytes.Clone(saved[:len(saved)-20]), make([]byte, 20)...)} {
 		answer := bt.RestoreTo(t, to.Brokers["b1"], "", bad, 400)
-		if !strings.Contains(answer, "the queues that were made are deleted again") {
+		if !strings.Contains(answer, "the queues that the restore created were deleted") {
 			t.Errorf("the restore answered %s, want it to say that its queues were deleted", answer)
 		}
 		if left := bt.Request(t, to.Brokers["b1"], bt.Guest, "GET", "queues", "", 200); left != "[]" {

@@ -163,7 +163,7 @@ func New(address string) (*Client, error) {
 		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api%s: not an HTTP URL", shown)
 	}
 	if port, _ := strconv.Atoi(u.Port()); port > math.MaxUint16 {
-		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api: port %d: 65535 is the last", port)
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api: port %d: the highest port is 65535", port)
 	}
 	a := &Client{base: u, User: "guest", password: "guest", client: &http.Client{Transport: &http.Transport{}}}
 	if u.User != nil {

@@ -40,7 +40,7 @@ func ReadPassword(flag string, r io.Reader) (string, error) {
 		}
 	}
 	if password == "" {
-		return "", exit.Usagef("%s: there is no password in it", flag)
+		return "", exit.Usagef("%s: the input contains no password", flag)
 	}
 	return password, nil
 }
@@ -48,7 +48,7 @@ func ReadPassword(flag string, r io.Reader) (string, error) {
 // WarnOfBlanks warns about invisible white space in a password, which may be a mistake.
 func WarnOfBlanks(c *cli.Context, flag, password string) {
 	if password != strings.TrimSpace(password) {
-		ui.Say(c, "%s: the password begins or ends with a space, which counts: remove the space if it is unintended", flag)
+		ui.Say(c, "%s: the password begins or ends with a space, which is part of the password: remove the space if it is unintended", flag)
 	} else if strings.ContainsAny(password, "\u00a0\u202f\u200b") {
 		ui.Say(c, "%s: the password has a no-break space, which counts: retype the password if that is unintended", flag)
 	}

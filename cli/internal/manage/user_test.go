@@ -93,7 +93,7 @@ func TestPasswordInputSources(t *testing.T) {
 	add := []string{"user", "add", "u", "--api", api}
 	clitest.Run(t, "secret", add...).Want(t, exit.Usage, "no terminal to ask for the password on", "hint: give it with --password-stdin")
 	for stdin, text := range map[string]string{
-		"": "no password in it", "\n": "no password in it", "a\nb\n": "more than one line",
+		"": "contains no password", "\n": "contains no password", "a\nb\n": "more than one line",
 		strings.Repeat("x", 32<<10+1): "more than 32.0 KiB",
 	} {
 		clitest.Run(t, stdin, append(add, "--password-stdin")...).Want(t, exit.Usage, "--password-stdin: ", text)

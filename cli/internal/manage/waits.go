@@ -41,7 +41,7 @@ func rebalancingWaits(v *httpapi.Cluster, g *httpapi.ClusterGroup) string {
 			name, state = to, " ("+mirrorState(&g.Mirrors[i])+")"
 		}
 	}
-	return fmt.Sprintf("group %d and later moves wait until %s has its copy%s; to give that up: mirrormq drain %s", g.ID, name, state, ui.ShellWord(name))
+	return fmt.Sprintf("group %d and later moves wait until %s has its copy%s; to stop waiting: mirrormq drain %s", g.ID, name, state, ui.ShellWord(name))
 }
 
 // brokerWaits describes how a broker blocks a change, or returns "".

@@ -21,7 +21,7 @@ func threeBrokers(state string) httpapi.Cluster {
 
 func TestStatusExplainsBlockedChanges(t *testing.T) {
 	for want, change := range map[string]func(*httpapi.Cluster){
-		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to give that up: mirrormq drain b3": func(v *httpapi.Cluster) {
+		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to stop waiting: mirrormq drain b3": func(v *httpapi.Cluster) {
 			v.Groups[0].Rebalance = &httpapi.Rebalance{To: []string{"b2", "b3"}}
 			v.Groups[0].Mirrors = []httpapi.Mirror{{Name: "b2", Heard: true}, {Name: "b3"}}
 		},

@@ -90,7 +90,7 @@ func dial(c *cli.Context, url string) (*session, error) {
 	ctx, timeout := c.Context, c.Duration("connect-timeout")
 	uri, err := amqp.ParseURI(url)
 	if err == nil && uri.Port > math.MaxUint16 {
-		err = fmt.Errorf("port %d: 65535 is the last", uri.Port)
+		err = fmt.Errorf("port %d: the highest port is 65535", uri.Port)
 	}
 	if err != nil {
 		var inURL *neturl.Error

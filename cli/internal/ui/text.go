@@ -11,7 +11,7 @@ import (
 )
 
 // BlankWarning is the last part of the warning that BlanksAround returns.
-const BlankWarning = "begins or ends with a blank, which counts"
+const BlankWarning = "begins or ends with white space, which is part of the value"
 
 // BlanksAround returns a warning about the first name that begins or ends with white space, or ""
 // if there is none. Such white space is invisible, but is part of the name.
