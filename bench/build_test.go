@@ -54,9 +54,9 @@ func TestBuildsThatCannotBeComparedAreRefused(t *testing.T) {
 	for against, want := range map[string]string{
 		"old":                                "NAME=PATH",
 		"old=":                               "no path",
-		"=" + old:                            "a name has",
-		"a b=" + old:                         "a name has",
-		strings.Repeat("a", 33) + "=x":       "a name has",
+		"=" + old:                            "a name must have",
+		"a b=" + old:                         "a name must have",
+		strings.Repeat("a", 33) + "=x":       "a name must have",
 		"null=" + old:                        "taken",
 		"mirrormq=" + old:                    "taken",
 		"old=" + old + ",old=" + old:         "taken",

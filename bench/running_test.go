@@ -61,7 +61,7 @@ func TestRunningBrokersThatCannotBeMeasuredAreRefused(t *testing.T) {
 		"r=amqp://u:1,old=secret@a":                     "item 2 of --against has an @",
 		"r=amqp:/u:secret@a":                            "item 1 of --against has an @",
 		"r=u:secret@a":                                  "item 1 of --against has an @",
-		"r s=amqp://u:secret@a":                         `"r s": a name has`,
+		"r s=amqp://u:secret@a":                         `"r s": a name must have`,
 		"null=amqp://u:secret@a":                        "the name null is taken",
 		"r=amqp://u:secret@a,r=amqp://a":                `"r": the name r is taken`,
 		"r=amqp://u:secret@a,1073741824":                "running broker r: there is no process 1073741824",

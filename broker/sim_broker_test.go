@@ -45,7 +45,7 @@ type simBroker struct {
 	process              *simProcess // nil while it is down
 	// upgraded is true if the broker reads newer formats than the previous release.
 	upgraded bool
-	// The field "disturbed" is when this broker was last lost, paused or cut off. Such an event lets
+	// disturbed is when this broker was last lost, paused or cut off. Such an event lets
 	// other brokers reassign its deliveries. The field "bumpy" is when a link last lost a message.
 	// Such a loss must be harmless unless the leader changes.
 	disturbed, bumpy time.Duration
@@ -173,11 +173,13 @@ func (p *simProcess) open() error {
 		p.backbone.begin(c)
 		return p.backbone, nil
 	}
-	err := p.of.recordIncarnations()
+	var err error
+	s.processor.without(func() {
+		if err = p.of.recordIncarnations(); err == nil {
+			b.cluster, err = cluster.New(config)
+		}
+	})
 	if err != nil {
-		return err
-	}
-	if s.processor.without(func() { b.cluster, err = cluster.New(config) }); err != nil {
 		return err
 	}
 	p.backbone = newSimBackbone(s.network, p)

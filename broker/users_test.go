@@ -168,7 +168,7 @@ func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 		b.Metadata().View(func(s *topology.State) { v = s.AccessVersion() })
 		return v
 	}
-	// The function "sent" applies a change through a checkpoint instead of an entry.
+	// sent applies a change through a checkpoint instead of an entry.
 	sent := func(change []byte) {
 		var checkpoint bytes.Buffer
 		b.Metadata().View(func(s *topology.State) {

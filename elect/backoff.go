@@ -26,7 +26,7 @@ func (b *backoff) replaced(now time.Time, leader string) {
 	*b = backoff{useless: min(b.count(now)+1, maxBackoffDoublings), from: leader, at: now}
 }
 
-// The method "lost" removes the last change from the count if the replaced leader turns out to be
+// lost removes the last change from the count if the replaced leader turns out to be
 // unreachable.
 func (b *backoff) lost(broker string) {
 	if broker == b.from {

@@ -256,7 +256,7 @@ func TestALearnerOnlyListens(t *testing.T) {
 	}
 }
 
-// The method "led" makes b2 the leader of term 2, with both mirrors caught up.
+// led makes b2 the leader of term 2, with both mirrors caught up.
 func (l *lone) led() {
 	l.local = LocalState{
 		Role: Leader, Term: 2, Leader: "b2", Last: entry.Position{Term: 2, Index: 200},

@@ -79,7 +79,7 @@ type Promotion struct {
 // arrives, the mirror records its own observation.
 const promotionWait = 200 * time.Millisecond
 
-// The method "promoted" records a change of leader and returns the reason for it. It must be called
+// promoted records a change of leader and returns the reason for it. It must be called
 // before e.leader changes.
 func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 	if e.pendingPromotion != nil {

@@ -74,7 +74,7 @@ var trace = flag.Bool("elect.trace", false, "log the events of each simulation")
 
 const millisecond = time.Millisecond
 
-// The type "stopped" says whether a node is running, paused or dead.
+// stopped says whether a node is running, paused or dead.
 type stopped uint8
 
 const (
@@ -98,9 +98,9 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// The field "fenced" is the requested fence term, and "kept" is the fence term that is on disk.
+	// fenced is the requested fence term, and "kept" is the fence term that is on disk.
 	fenced, kept uint64
-	// The field "handed" is the last term in which the node transferred leadership.
+	// handed is the last term in which the node transferred leadership.
 	handed uint64
 	writes []write
 	// While "hung" is true, the disk completes no writes.
@@ -490,7 +490,7 @@ func (w *world) write(n *node, m *raftpb.Message) {
 	n.writes = append(n.writes, write{due, w.now, m})
 }
 
-// The method "durable" completes a write. A fence (a write with only a term) is stored as the
+// durable completes a write. A fence (a write with only a term) is stored as the
 // member's own term, without a vote. After a restart the member then ignores lower terms.
 func (w *world) durable(n *node, m *raftpb.Message) {
 	w.check(n.disk.Append(m.GetEntries()))

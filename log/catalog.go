@@ -36,7 +36,7 @@ func (c *catalog) group(id entry.GroupID) *group {
 	return g
 }
 
-// The method "known" returns the group with the given id, or nil if the log has no data for it.
+// known returns the group with the given id, or nil if the log has no data for it.
 func (c *catalog) known(id entry.GroupID) *group {
 	if g := c.groups[id]; g != nil && g.known {
 		return g

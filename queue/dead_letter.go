@@ -39,7 +39,7 @@ type letterStream struct {
 
 type sequenceRun struct{ first, last uint64 }
 
-// This method returns the index of the first run that ends at or after the given sequence number.
+// from returns the index of the first run that ends at or after the given sequence number.
 func (s *letterStream) from(sequence uint64) int {
 	return sort.Search(len(s.runs), func(i int) bool { return s.runs[i].last >= sequence })
 }

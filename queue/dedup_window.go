@@ -23,7 +23,7 @@ type dedupWindow struct {
 // base returns the sequence of the first bit in w.words. It is a multiple of 64.
 func (w *dedupWindow) base() uint64 { return (w.highest/64 + 1 - uint64(len(w.words))) * 64 }
 
-// This method reports whether seq lies below the window. In that case it is unknown whether seq was
+// below reports whether seq lies below the window. In that case it is unknown whether seq was
 // enqueued.
 func (w *dedupWindow) below(seq uint64) bool { return seq+ProducerWindow <= w.highest }
 

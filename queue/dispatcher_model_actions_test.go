@@ -332,7 +332,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 	}
 }
 
-// The method "recovered" marks ready messages as redelivered if they precede a delivered message.
+// recovered marks ready messages as redelivered if they precede a delivered message.
 func (w *dispatchModel) recovered() {
 	w.d.Recovered()
 	for _, q := range w.m.Queues() {

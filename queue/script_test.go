@@ -104,7 +104,7 @@ func (a args) id(text string) entry.MessageID {
 	return entry.MessageID(baseOf(r) + n)
 }
 
-// The function "named" formats an id as rank:number, omitting rank 0.
+// named formats an id as rank:number, omitting rank 0.
 func named(id entry.MessageID) string {
 	if rank := int(id >> rankShift); rank > 0 {
 		return fmt.Sprintf("%d:%d", rank, uint64(id)-baseOf(rank))

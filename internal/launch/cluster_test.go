@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The type "odd" is a fake program whose member b2 behaves differently from the others.
+// odd is a fake program whose member b2 behaves differently from the others.
 type odd struct {
 	fake
 	second string

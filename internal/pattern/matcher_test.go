@@ -40,12 +40,12 @@ func TestNamesMatchAsInRabbitMQ(t *testing.T) {
 
 func TestUnsupportedSyntaxIsExplained(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
-		{`^((?!amq).)*$`, "a lookahead can only stand"},
-		{`^a(?=b)`, "a lookahead can only stand"},
-		{`^(?!a(?!b)).*`, "a lookahead can only stand"},
+		{`^((?!amq).)*$`, "a lookahead can only be"},
+		{`^a(?=b)`, "a lookahead can only be"},
+		{`^(?!a(?!b)).*`, "a lookahead can only be"},
 		{`(?!a)(^b|c)`, "needs a ^ before it"},
 		{`^(?!a`, "not closed"},
-		{`foo(?i)bar|^(?!amq).*`, "flags can only stand"},
+		{`foo(?i)bar|^(?!amq).*`, "flags can only be"},
 		{`^(?!x)a)|(?:b`, "unexpected )"},
 		{`(a)\1`, `invalid escape sequence: `},
 		{`(?<=a)b`, "(?<"},

@@ -111,7 +111,7 @@ func (ps *policies) remove(key policyKey) *policy {
 	return removed
 }
 
-// The method "of" returns the policies that apply to a queue, or to an exchange if queueType is "".
+// of returns the policies that apply to a queue, or to an exchange if queueType is "".
 // It returns nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)

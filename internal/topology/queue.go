@@ -34,7 +34,7 @@ type Queue struct {
 	policies *atomic.Pointer[Applied]
 	// ordinal increases with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// The field "in" holds the bindings to this queue, indexed by binding.at. It is a pointer so that
+	// in holds the bindings to this queue, indexed by binding.at. It is a pointer so that
 	// a Queue can be copied without the lock.
 	in *[]*binding
 }

@@ -15,7 +15,7 @@ type walk struct {
 	parsed  bool // set once w.headers has been called
 
 	dst []*Queue
-	// The field "leaves" counts the leaves that added destinations. A leaf holds the destinations for
+	// leaves counts the leaves that added destinations. A leaf holds the destinations for
 	// one key of a routing index. While the count is one, dst is sorted and has no duplicates.
 	leaves int
 	// If the message has several keys, this map holds the visited leaves. Without the map, each key

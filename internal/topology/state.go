@@ -25,9 +25,9 @@ type State struct {
 	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
-	// The field "ordinal" is the Queue.ordinal of the last queue declared.
+	// ordinal is the Queue.ordinal of the last queue declared.
 	ordinal uint64
-	// The field "access" counts the changes of users, permissions and vhosts.
+	// access counts the changes of users, permissions and vhosts.
 	access      uint64
 	formatLevel uint64
 	restarts    uint64

@@ -15,7 +15,7 @@ func newTopicPermissionView(p *topology.TopicPermission) httpapi.TopicPermission
 }
 
 func (s *Server) topicPermissionRoutes() []route {
-	// This function returns a handler that lists the topic permissions of a vhost, a user or both.
+	// listed returns a handler that lists the topic permissions of a vhost, a user or both.
 	// If the path names both and nothing matches, the response is 404, as in RabbitMQ.
 	listed := func(vhostAt, userAt int) map[string]handler {
 		return map[string]handler{http.MethodGet: func(w http.ResponseWriter, r *http.Request, args []string) {

@@ -155,7 +155,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// The method "only" wraps h so that h requires a further right, in addition to the route's right.
+// only wraps h so that h requires a further right, in addition to the route's right.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// The type "asked" holds a request and the expected reason for refusing it, or "" if it is allowed.
+// asked holds a request and the expected reason for refusing it, or "" if it is allowed.
 type asked struct{ method, path, refusal string }
 
 const (

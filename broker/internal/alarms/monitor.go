@@ -76,7 +76,7 @@ type garbageCheck struct {
 	over int // consecutive checks above the limit
 }
 
-// The method "used" returns the result of measure. If the result is above the limit, the method
+// used returns the result of measure. If the result is above the limit, the method
 // collects garbage and measures again, but only once in collectEvery consecutive checks.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()

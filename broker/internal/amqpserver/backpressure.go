@@ -137,7 +137,7 @@ func (g *groupWindow) release(size int) {
 }
 
 // tryReserve reserves size bytes for a submission to a group, if they fit or if mustNotWait is
-// true. It reports whether it reserved the bytes. Whatever the result, it adds the caller's local
+// true. It reports whether it reserved the bytes. In either case, it adds the caller's local
 // counts (the tally) to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
@@ -257,7 +257,7 @@ func (o *outbox) hasLeft() bool {
 	return o.mu.client != clientThere
 }
 
-// The method "released" records that the reader has released the client's resources, as requested
+// released records that the reader has released the client's resources, as requested
 // by clientHasLeft. mayWait says whether the reader may block again.
 func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()

@@ -28,7 +28,7 @@ type countedExchanges struct {
 	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 
-// The method "of" returns an exchange's counts. When the exchange is deleted, both the counts and
+// of returns an exchange's counts. When the exchange is deleted, both the counts and
 // the routes that point to them are dropped.
 func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})

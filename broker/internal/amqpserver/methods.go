@@ -42,7 +42,7 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	return id, ch.method(ctx, m)
 }
 
-// The function "method" handles the AMQP methods that channel.frame does not handle itself. It passes
+// method handles the AMQP methods that channel.frame does not handle itself. It passes
 // the methods of the AMQP classes basic, confirm and tx to basicMethod.
 func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {

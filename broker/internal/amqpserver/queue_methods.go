@@ -44,8 +44,7 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
 	}
-	// A conflicting queue may be a leftover. The variable remote holds a queue of another broker, and
-	// orphan holds an exclusive queue of another connection. That broker or connection may be gone.
+	// A conflicting queue may belong to another broker (remote) or connection (orphan) that is gone.
 	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {

@@ -33,7 +33,7 @@ const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
 type relocations struct {
-	// The field "adopted" holds a value of the counter Metadata.Relocations. All publishes that were
+	// adopted holds a value of the counter Metadata.Relocations. All publishes that were
 	// routed while the counter was lower have been submitted.
 	adopted atomic.Uint64
 	// The flag "idle" is set while no publish is buffered. The next publish is routed only after the

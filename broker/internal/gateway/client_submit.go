@@ -34,7 +34,7 @@ type Submission struct {
 
 	// weak is set if Quorum needs fewer copies than a commit.
 	weak bool
-	// The field "finished" is set if Done was already called, because the weak quorum was reached or the
+	// finished is set if Done was already called, because the weak quorum was reached or the
 	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
 	finished bool
 	// resubmitted is set once the submission was sent to a second leader. If the first leader is on

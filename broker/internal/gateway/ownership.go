@@ -85,7 +85,7 @@ func (o *ownerships) finish(epoch uint32) {
 	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
 }
 
-// The method "of" returns the ownership of a delivery from an earlier epoch.
+// of returns the ownership of a delivery from an earlier epoch.
 func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	if !o.known(now) {
 		return Unknown

@@ -234,7 +234,7 @@ func stateOf(leader string, members, living []string) string {
 	return "down"
 }
 
-// The method "counts" asks the group's leader for the counts of queues, and also returns the leader's
+// counts asks the group's leader for the counts of queues, and also returns the leader's
 // term. The term is 0 if no leader answered, or if the term changed during the call.
 func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
 	leader, _ := s.home(id)

@@ -15,7 +15,7 @@ const (
 	// publisher is the user name under which groups deduplicate moved messages, regardless of which
 	// user moves them.
 	publisher = "mirrormq move"
-	// The constant "sequences" is the number of message ids that share one producer name. It is less
+	// sequences is the number of message ids that share one producer name. It is less
 	// than a group's deduplication window.
 	sequences = queue.ProducerWindow / 2
 )

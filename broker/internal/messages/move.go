@@ -100,7 +100,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	}
 }
 
-// The method "selected" returns the ids of the next messages to move.
+// selected returns the ids of the next messages to move.
 func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topology.Queue, move Move, done *Moved) (ids []entry.Range, err error) {
 	if len(move.IDs) > 0 {
 		for _, id := range move.IDs {
@@ -133,7 +133,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 	return ids, err
 }
 
-// The function "without" returns the ids that are in the first list but not in the second.
+// without returns the ids that are in the first list but not in the second.
 func without(ranges, others []entry.Range) (left []entry.Range) {
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last; id++ {

@@ -105,7 +105,7 @@ func clone(c *entry.Content, bytes int) entry.Content {
 	return entry.Content{Exchange: own(c.Exchange), RoutingKey: own(c.RoutingKey), Properties: own(c.Properties), Body: own(c.Body[:min(len(c.Body), bytes)])}
 }
 
-// The method "each" calls fn for the selected messages until fn returns false or partTime has passed. A
+// each calls fn for the selected messages until fn returns false or partTime has passed. A
 // message's content is valid only during the call.
 func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {
 	g := s.Groups.Get(q.Group)

@@ -174,7 +174,7 @@ func (l *logins) endWaiting(g *guesser, user string) {
 	}
 }
 
-// The method "refused" counts a refusal. It returns the number of refusals suppressed since the last
+// refused counts a refusal. It returns the number of refusals suppressed since the last
 // log line, and whether to log this refusal.
 func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	l.mu.Lock()

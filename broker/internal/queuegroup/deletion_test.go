@@ -56,7 +56,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 				t.Errorf("the consume returned %v, want %v", consumed, c.consumed)
 			}
 			if !slices.Equal(*deleted, []error{c.deleted}) {
-				t.Errorf("the delete returned %v, want %d", *deleted, c.deleted)
+				t.Errorf("the delete returned %v, want %v", *deleted, c.deleted)
 			}
 			var want error
 			if c.consumed == nil {
@@ -64,7 +64,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 				b2.expect("1")
 			}
 			if !slices.Equal(*again, []error{want}) {
-				t.Errorf("the delete after the consume returned %v, want %d", *again, want)
+				t.Errorf("the delete after the consume returned %v, want %v", *again, want)
 			}
 		})
 	}

@@ -75,7 +75,7 @@ func TestJoinExplainsRefusals(t *testing.T) {
 	}{
 		{"wrong cluster secret", func(c *broker.Config) { c.ClusterSecret = "of another" }, "secret"},
 		{"the name of a running broker", func(c *broker.Config) { c.Name, c.Groups = "b2", 0 }, "has a broker called b2"},
-		{"both Cluster and Join", func(c *broker.Config) { c.Cluster = map[string]string{"b4": bt.FreeAddress(t)} }, "give one"},
+		{"both Cluster and Join", func(c *broker.Config) { c.Cluster = map[string]string{"b4": bt.FreeAddress(t)} }, "give only one"},
 	} {
 		config := c.Configs["b1"]
 		config.Name, config.Data, config.Cluster = "b4", t.TempDir(), nil

@@ -14,7 +14,7 @@ import (
 // refusal is a client's action and the error that it should cause.
 type refusal struct {
 	name string
-	// The function "do" sends the methods that cause the error. It does not read the error.
+	// do sends the methods that cause the error. It does not read the error.
 	do   func(c *bt.Raw)
 	code uint16
 	text string

@@ -50,6 +50,6 @@ func WarnOfBlanks(c *cli.Context, flag, password string) {
 	if password != strings.TrimSpace(password) {
 		ui.Say(c, "%s: the password begins or ends with a space, which is part of the password: remove the space if it is unintended", flag)
 	} else if strings.ContainsAny(password, "\u00a0\u202f\u200b") {
-		ui.Say(c, "%s: the password has a no-break space, which counts: retype the password if that is unintended", flag)
+		ui.Say(c, "%s: the password has a no-break space, which is part of the password: retype the password if that is unintended", flag)
 	}
 }

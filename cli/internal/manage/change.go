@@ -40,7 +40,7 @@ type clusterChange struct {
 	body any
 	what string // describes the change, such as "b3 is being drained"
 	undo string // the command that reverts the change, if any
-	// This function describes the remaining work, or returns "" when the change is done. It returns
+	// left describes the remaining work, or returns "" when the change is done. It returns
 	// an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
 	// If the change shuts down a broker, this field holds the broker's name. That broker can't report

@@ -17,7 +17,7 @@ type listing[T any] struct {
 	perVhost bool   // --vhost narrows the list down
 	columns  []string
 	row      func(*T) []string
-	// This function returns the key of an object that belongs to a client, such as a connection. A
+	// key returns the key of an object that belongs to a client, such as a connection. A
 	// broker that is cut off from the others knows only its own clients, so the command asks all
 	// brokers in --api and merges the results by key. The function is nil for cluster-wide objects.
 	key func(*T) string

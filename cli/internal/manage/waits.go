@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// This function returns one line for each obstacle to a cluster change. The line also says how to
+// waits returns one line for each obstacle to a cluster change. The line also says how to
 // remove the obstacle.
 func waits(v *httpapi.Cluster) []string {
 	var lines []string

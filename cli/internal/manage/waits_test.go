@@ -75,5 +75,5 @@ func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
 	well := (&changingCluster{views: []httpapi.Cluster{viewOf(0)}}).serve(t)
 	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no longer a member")
 	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
-	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "no majority")
+	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "can't reach a majority")
 }

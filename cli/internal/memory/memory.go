@@ -54,7 +54,7 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// This function returns a channel that is closed after Go's next garbage collection. Go runs a
+// collected returns a channel that is closed after Go's next garbage collection. Go runs a
 // collection at least every two minutes.
 func collected() <-chan struct{} {
 	done := make(chan struct{})

@@ -31,7 +31,7 @@ type bodies struct {
 	lines <-chan line // nil without a reader
 	typed bool        // the input is a terminal
 	stop  context.CancelFunc
-	// This field describes a suspicious body that was published anyway.
+	// warning describes a suspicious body that was published anyway.
 	warning string
 }
 

@@ -132,7 +132,7 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 	return nil
 }
 
-// This method counts a returned message. If messages keep coming back for longer than
+// returned counts a returned message. If messages keep coming back for longer than
 // tellReturnsAfter, it prints one warning, because the command may run forever and never report its
 // final error. A command that ends sooner prints no warning, and reports the error when it ends.
 func (p *publisher) returned(message *client.UnroutableError) {

@@ -231,7 +231,7 @@ func DeleteCommand() *cli.Command {
 	}
 }
 
-// This function runs a passive declare before a delete. AMQP's delete succeeds for a missing object,
+// exists runs a passive declare before a delete. AMQP's delete succeeds for a missing object,
 // but a user who mistypes a name should get an error. The declare uses a separate channel, because
 // an error closes the channel.
 func exists(s *session, passive func(*amqp.Channel) error) error {
@@ -285,7 +285,7 @@ func deleteExchange(c *cli.Context) error {
 	})
 }
 
-// This function handles the error of the passive declare before a delete. If the object is missing
+// missing handles the error of the passive declare before a delete. If the object is missing
 // and --if-exists is set, it prints that there is nothing to delete and returns true.
 func missing(c *cli.Context, err error, result any) (bool, error) {
 	if err == nil {

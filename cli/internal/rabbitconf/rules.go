@@ -18,7 +18,7 @@ type rule struct {
 	risky func(*translator, Setting) bool
 }
 
-// This function returns a check for rule.risky. The check reports every value as risky, except the
+// unless returns a check for rule.risky. The check reports every value as risky, except the
 // given harmless ones.
 func unless(harmless ...string) func(*translator, Setting) bool {
 	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }

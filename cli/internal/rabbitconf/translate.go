@@ -108,7 +108,7 @@ func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	}
 }
 
-// This method reports whether any key with the given prefix has one of the given values.
+// lists reports whether any key with the given prefix has one of the given values.
 func (t *translator) lists(prefix string, values ...string) bool {
 	for key, value := range t.values {
 		if strings.HasPrefix(key, prefix) && slices.Contains(values, value) {

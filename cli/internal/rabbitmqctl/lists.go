@@ -40,7 +40,7 @@ var (
 	vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// This function returns the columns that args request. If args is empty, it returns the default
+// chosen returns the columns that args request. If args is empty, it returns the default
 // columns, which the last parameter lists.
 func chosen(all []column, args []string, usual string) ([]column, error) {
 	var names []string

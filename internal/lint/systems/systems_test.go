@@ -56,7 +56,7 @@ func TestPlatformSpecificCompileErrorIsFound(t *testing.T) {
 	}
 }
 
-// The type "listed" describes a package in the output of `go list`.
+// listed describes a package in the output of `go list`.
 type listed struct {
 	ImportPath string // "log [log.test]" is log together with its tests
 	Dir        string

@@ -21,7 +21,7 @@ var onRabbitMQ = flag.Bool("rabbitmq", false, "test against the local RabbitMQ")
 // patience is the timeout for an expected response. RabbitMQ shows some changes only after 5 s.
 const patience = 20 * time.Second
 
-// The type "asked" is the broker under test. It holds the URLs of the HTTP API and of AMQP.
+// asked is the broker under test. It holds the URLs of the HTTP API and of AMQP.
 type asked struct {
 	testing.TB
 	url, amqp string
@@ -92,7 +92,7 @@ func (a asked) expect(method, path, body string, code int, want string) {
 	}
 }
 
-// The method "become" repeats a request until it gets the expected response.
+// become repeats a request until it gets the expected response.
 func (a asked) become(method, path, body string, code int, want string) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
@@ -117,7 +117,7 @@ func (a asked) publish(queue string, bodies ...string) {
 	}
 }
 
-// The method "has" waits until a queue holds messages with these bodies, and no others.
+// has waits until a queue holds messages with these bodies, and no others.
 func (a asked) has(queue string, bodies ...string) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)

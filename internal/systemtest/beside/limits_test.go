@@ -41,7 +41,7 @@ func (a asked) connect() (*amqp.Connection, error) {
 	return conn, err
 }
 
-// The method "another" opens one more connection and closes it.
+// another opens one more connection and closes it.
 func (a asked) another() error {
 	conn, err := a.connect()
 	if err == nil {

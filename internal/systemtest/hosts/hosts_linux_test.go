@@ -180,7 +180,7 @@ func (b *bed) must(err error) {
 	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
 
-// The method "during" calls the function "do" to change the network. It fails the test if any client
+// during calls the function "do" to change the network. It fails the test if any client
 // stalls within the given time afterwards.
 func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	b.t.Helper()
@@ -221,7 +221,7 @@ func (b *bed) judge() {
 	b.must(errors.Join(drained...))
 }
 
-// The function "times" returns the full duration if -long is set, and otherwise the short one.
+// times returns the full duration if -long is set, and otherwise the short one.
 func times(short, full time.Duration) time.Duration {
 	if *long {
 		return full
@@ -232,10 +232,10 @@ func times(short, full time.Duration) time.Duration {
 const (
 	// copies is the number of copies of each queue.
 	copies = 3
-	// The constant "stands" is how long clients may stall. Brokers need under a second to distinguish a
+	// stands is how long clients may stall. Brokers need under a second to distinguish a
 	// silent link from a slow one; the remaining time allows for a loaded machine.
 	stands = 2500 * time.Millisecond
-	// The constant "meets" is how long new brokers may take to connect to one another. Until then they
+	// meets is how long new brokers may take to connect to one another. Until then they
 	// can't distinguish a cut link from one that is not up yet.
 	meets = 2500 * time.Millisecond
 )

@@ -105,12 +105,13 @@ func (n *Network) Heal(a, b int) error { return errors.Join(n.Lose(0, a, b), n.L
 // dial connects from the host. It switches the thread to the host's namespace for the call, because a
 // socket stays in the namespace of the thread that created it.
 func (h *host) dial(ctx context.Context, protocol, address string) (net.Conn, error) {
-	home, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
+	runtime.LockOSThread()
+	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
+		runtime.UnlockOSThread()
 		return nil, err
 	}
 	defer home.Close()
-	runtime.LockOSThread()
 	if err := unix.Setns(int(h.namespace.Fd()), unix.CLONE_NEWNET); err != nil {
 		runtime.UnlockOSThread()
 		return nil, err

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// The function "missing" describes a prerequisite that this machine lacks, or returns "".
+// missing describes a prerequisite that this machine lacks, or returns "".
 func missing() string {
 	if os.Geteuid() != 0 {
 		return "only root can install packages"
@@ -40,7 +40,7 @@ func missing() string {
 // inLayer is the environment variable that marks the process that runs in the overlay.
 const inLayer = "MIRRORMQ_INSTALLED"
 
-// The constant "packages" is the path, inside the overlay, of the directory passed to playInLayer.
+// packages is the path, inside the overlay, of the directory passed to playInLayer.
 const packages = "/mnt"
 
 // playInLayer runs another test of this program in a child process with an overlay. The child dies

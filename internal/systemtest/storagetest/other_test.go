@@ -8,6 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-func TestConfirmedMessagesStay(t *testing.T) {
+func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 	systemtest.Impossible(t, "simulating a full device needs Linux loop devices")
 }

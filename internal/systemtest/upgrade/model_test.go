@@ -16,7 +16,7 @@ type queue struct {
 	arguments   arguments
 	// policyLength is the max-length that a policy sets, 0 for none.
 	policyLength int
-	// The field "letters" is the queue that receives this queue's dead letters, or nil.
+	// letters is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
 	// "consumed" means that the queue has delivered a message. "expiring" means that TTLs will remove
@@ -129,7 +129,7 @@ func (q *queue) state(killed bool) queueState {
 	return state
 }
 
-// The function "copied" returns a deep copy of the queues. Where a queue refers to its dead-letter
+// copied returns a deep copy of the queues. If a queue refers to its dead-letter
 // queue, the copy refers to the copy of that queue.
 func copied(queues []*queue) []*queue {
 	copies := make(map[*queue]*queue)

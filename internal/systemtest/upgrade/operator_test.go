@@ -24,7 +24,7 @@ func (w *writer) command(args ...string) {
 	}
 }
 
-// The method "moved" declares a queue, fills it, and relocates it to another group.
+// moved declares a queue, fills it, and relocates it to another group.
 func (w *writer) moved(name string) {
 	q := w.declare("/", name, arguments{}, nil)
 	w.publishSome(q, 4)
@@ -34,7 +34,7 @@ func (w *writer) moved(name string) {
 	w.publishSome(q, 1)
 }
 
-// The method "restored" declares and fills a queue, deletes it, and restores it from a backup.
+// restored declares and fills a queue, deletes it, and restores it from a backup.
 func (w *writer) restored(name string) {
 	w.publishSome(w.declare("/", name, arguments{}, nil), 3)
 	file := filepath.Join(w.t.TempDir(), "backup")

@@ -413,7 +413,7 @@ func (w *writer) users(life string) {
 	w.publishSome(w.declare(vhost, life+".orders", arguments{}, nil), 2)
 }
 
-// The method "expirations" publishes messages with a TTL. It must run last, because none of these
+// expirations publishes messages with a TTL. It must run last, because none of these
 // messages may expire before the brokers exit.
 func (w *writer) expirations(life string) {
 	w.outlived = time.Now().Add(shortTTL * time.Millisecond)

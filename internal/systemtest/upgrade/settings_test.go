@@ -33,7 +33,7 @@ func (w *writer) set(path string, fields object) {
 	w.manifest.Settings = append(w.manifest.Settings, setting{path, fields})
 }
 
-// The method "policies" limits the length of one queue by a policy, and the length of another queue
+// policies limits the length of one queue by a policy, and the length of another queue
 // by an operator policy.
 func (w *writer) policies(life string) {
 	policy := func(q *queue, definition object) object {
@@ -54,7 +54,7 @@ func (w *writer) policies(life string) {
 	w.publishSome(freed, 2) // The deletion takes effect a moment later, so stay within the old limit here. writer.goOn exceeds it.
 }
 
-// The method "settings" sets limits, topic permissions and parameters for the vhost and the users
+// settings sets limits, topic permissions and parameters for the vhost and the users
 // that writer.users created.
 func (w *writer) settings(life string) {
 	vhost, name := url.PathEscape(life+"/shop"), life+"-shop"

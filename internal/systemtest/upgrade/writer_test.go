@@ -92,7 +92,7 @@ type writer struct {
 
 	manifest manifest
 	queues   []*queue
-	// The field "outlived" is the earliest expiry time of the messages that must outlive the brokers.
+	// outlived is the earliest expiry time of the messages that must outlive the brokers.
 	outlived time.Time
 	ended    time.Time
 }
@@ -212,7 +212,7 @@ func (w *writer) http(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[i].Config.HTTPPort)
 }
 
-// The method "on" returns the channel for a vhost on a broker.
+// on returns the channel for a vhost on a broker.
 func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	w.t.Helper()
 	name := fmt.Sprint(broker, vhost)
@@ -303,7 +303,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// The method "expected" returns the state of all queues at the time w.ended.Add(soon). It also
+// expected returns the state of all queues at the time w.ended.Add(soon). It also
 // returns the state at w.ended.Add(later) of the queues that change between the two times.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
