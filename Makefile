@@ -65,8 +65,15 @@ build: ## build the static binary ./mirrormq
 
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
-test: ## run the tests
-	$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m ./...
+# These packages take longest, so they start first.
+SLOW_TESTS := ./internal/systemtest/testcluster ./broker ./broker/tests/... ./client ./internal/backbone ./log
+# The tests share the build cache of make build. They build several brokers, which need no debug
+# information. make check runs vet, and checks that the code compiles for other systems.
+test: export CGO_ENABLED = 0
+test: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -ldflags=-w -vet=off
+test: ## run the tests (three minutes)
+	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
+	@$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SLOW_TESTS) $$($(GO) list ./... | grep -v /internal/lint/systems)
 
 # The race detector needs cgo. These tests are skipped or shortened:
 # - crashtest, testcluster, install, installed and the long tests of bench run other processes,
@@ -84,7 +91,7 @@ race: ## run the tests under the race detector
 	$(RACE) ./log -model.seeds=1 -disk.seeds=1
 	$(RACE) ./replicate -sim.runs=2
 
-# This compiles all dependencies for both systems. make test checks only that our code compiles there.
+# This compiles all dependencies for both systems. make check checks only that our code compiles there.
 check-systems: ## vet for macOS and Windows, which takes minutes the first time
 	GOOS=darwin $(GO) vet ./...
 	GOOS=windows $(GO) vet ./...
@@ -94,7 +101,7 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	if [ -n "$$unformatted" ]; then echo "not formatted: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
-	$(GOTEST) -count=1 ./internal/lint
+	$(GOTEST) -count=1 ./internal/lint/...
 
 generate: ## regenerate the generated code
 	$(GO) generate ./...

@@ -175,6 +175,7 @@ func (w *windows) String() string {
 // A mirror that was down catches up while the other brokers' clients keep running. After a short
 // absence it catches up from the log; after a long one it needs a checkpoint and bodies.
 func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
+	needsLong(t)
 	for _, x := range []struct {
 		name             string
 		size             int

@@ -11,6 +11,9 @@ import (
 // TestRandomFaults injects a series of random faults. Most faults hit one broker and leave a
 // majority running; some hit two brokers or all of them.
 func TestRandomFaults(t *testing.T) {
+	if *chaos == 0 {
+		t.Skip("skipped: runs with -chaos DURATION (make chaos)")
+	}
 	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*copies, *brokers)))
 	until := time.Now().Add(*chaos)
 	for time.Now().Before(until) {

@@ -22,7 +22,7 @@ var (
 	seedFlag = flag.Uint64("seed", 0, "random seed; 0 picks one")
 	long     = flag.Bool("long", false, "run each fault at its full length and count")
 	rounds   = flag.Int("rounds", 3, "how often all brokers are killed at once")
-	chaos    = flag.Duration("chaos", 8*time.Second, "how long to inject random faults")
+	chaos    = flag.Duration("chaos", 0, "how long to inject random faults; 0 skips the test")
 	brokers  = flag.Int("brokers", 3, "number of brokers in the test of random faults")
 	copies   = flag.Int("copies", 0, "how many brokers have a copy of the queue; 0: all")
 	measure  = flag.Int("measure", 0, "how often to measure each stall; 0 skips the test")
@@ -54,6 +54,14 @@ func TestMain(m *testing.M) {
 		os.RemoveAll(built)
 	}
 	os.Exit(code)
+}
+
+// needsLong skips a test that writes hundreds of megabytes, unless the flag -long is set.
+func needsLong(t *testing.T) {
+	t.Helper()
+	if !*long {
+		t.Skip("skipped: runs with -long (make faults)")
+	}
 }
 
 // run is a test's cluster and clients.
