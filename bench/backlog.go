@@ -19,13 +19,13 @@ import (
 type BacklogReport struct {
 	Broker         string
 	Messages, Size int
-	// Filling is the time taken to fill the queue. Filled is the broker's memory use afterwards, and
-	// Disk is the size of its data directory in bytes.
+	// Filling is the time taken to fill the queue. The next two fields hold the broker's memory use
+	// afterwards, and the size of its data directory in bytes.
 	Filling time.Duration
 	Filled  procstat.Usage
 	Disk    int64
-	// Killed is set if the broker was killed instead of stopped. Stopping is the time taken to kill
-	// or stop it.
+	// Killed is set if the broker was killed instead of stopped. The field Stopping holds the time
+	// taken to kill or stop the broker.
 	Killed   bool
 	Stopping time.Duration
 	// Serving is the time from the restart until the broker reported that it was ready. FirstMessage
@@ -33,7 +33,7 @@ type BacklogReport struct {
 	Serving, FirstMessage time.Duration
 	// Restarted is the memory use right after the restart.
 	Restarted procstat.Usage
-	// Draining is the time taken to drain the queue, and Drained is the memory use afterwards.
+	// Draining is the time taken to drain the queue. The next field holds the memory use afterwards.
 	Draining time.Duration
 	Drained  procstat.Usage
 	// Problems describes each verification failure.
@@ -94,7 +94,7 @@ func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOpti
 	if err != nil {
 		return report, err
 	}
-	defer func() { broker.Kill() }() // a closure, because the restart replaces broker
+	defer func() { broker.Kill() }() // This is a closure because the restart reassigns the variable.
 	if err := r.fill(ctx, broker, &report); err != nil {
 		return report, err
 	}
@@ -155,7 +155,7 @@ func stop(ctx context.Context, brokers interface{ Stop(context.Context) error })
 	return brokers.Stop(ctx)
 }
 
-// drain consumes the backlog. since is the time at which the restart finished.
+// drain consumes the backlog. The int64 argument is the time at which the restart finished.
 func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, report *BacklogReport) error {
 	r.Consumers = 1
 	c, err := newConsumer(r, 0, broker.URL())

@@ -17,7 +17,7 @@ import (
 func TestMain(m *testing.M) {
 	cli.HelpFlag = nil // Each command writes to this global, and tests run commands in parallel.
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
-		_ = os.RemoveAll(built.dir) // "" if no test built the program
+		_ = os.RemoveAll(built.dir) // The path is empty if no test built the program.
 		os.Exit(status)
 	}))
 }
@@ -47,7 +47,7 @@ func TestATimedRunLeavesTheWarmUpOutOfTheMeasurement(t *testing.T) {
 	}
 }
 
-// A broker's stall must show in the latency of every message that was due during it.
+// A broker's stall must show in the latency of every message that was due during the stall.
 func TestAnOpenLoopCountsLatencyFromWhenMessagesWereDue(t *testing.T) {
 	stall := func(n int, body []byte) [][]byte {
 		if n == 500 {
@@ -76,7 +76,7 @@ func TestConsumersFollowAckEvery(t *testing.T) {
 		s.Consumers, s.AckEvery = 1, every
 		playInMemory(t, broker, s)
 		if got := broker.consumers[0].ackCalls; got != calls {
-			t.Errorf("acking every %d: %d acks, want %d", every, got, calls)
+			t.Errorf("with AckEvery = %d, the consumer sent %d acks, want %d", every, got, calls)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestVerificationDetectsBrokerFaults(t *testing.T) {
 			s.Publishers, s.Consumers = 1, 1
 			report := playInMemory(t, &memoryBroker{misbehave: c.misbehave}, s)
 			if problems := strings.Join(report.Problems, "; "); !strings.Contains(problems, c.want) {
-				t.Errorf("problems %q, want %q", problems, c.want)
+				t.Errorf("the problems are %q, want them to include %q", problems, c.want)
 			}
 			if err := fault(report); !errors.Is(err, ErrVerification) {
 				t.Errorf("got error %v, want ErrVerification", err)
@@ -149,7 +149,7 @@ func TestDuplicateAcrossConsumersIsDetected(t *testing.T) {
 	}
 	report := playInMemory(t, &memoryBroker{misbehave: repeat}, counted(1000))
 	if want := []string{"1 messages delivered more than once"}; !slices.Equal(report.Problems, want) {
-		t.Errorf("problems %q, want %q", report.Problems, want)
+		t.Errorf("the problems are %q, want %q", report.Problems, want)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestNacksFailVerification(t *testing.T) {
 	s.Publishers = 1
 	report := playInMemory(t, broker, s)
 	if report.Nacked != 1 || !strings.Contains(report.Problems[0], "1 messages nacked") {
-		t.Errorf("%d nacked, problems %q, want one nack reported", report.Nacked, report.Problems)
+		t.Errorf("the report has %d nacks and the problems %q, want one nack that is listed as a problem", report.Nacked, report.Problems)
 	}
 }
 

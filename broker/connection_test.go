@@ -149,8 +149,8 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	told := reading.NotifyClose(make(chan *amqp091.Error, 1))
-	rude := bt.OpenChannelRaw(t, address) // never answers
-	strange := bt.DialRaw(t, address)     // never sends anything
+	rude := bt.OpenChannelRaw(t, address) // This client never answers connection.close.
+	strange := bt.DialRaw(t, address)     // This client never sends anything.
 	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 	defer cancel()
 	f.Stop(ctx, "shutdown")
@@ -298,7 +298,8 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 }
 
 // A gateway resumes its session with the leader after a slow answer or a lost message.
-// Regression: resuming redelivered all the gateway's unacked messages, and deleted auto-delete queues.
+// Regression: on a resume, the broker redelivered all the gateway's unacked messages and deleted
+// auto-delete queues.
 func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -491,8 +492,8 @@ func TestRefusedPublishesAreNacked(t *testing.T) {
 	d.ExpectConnectionError(541, "INTERNAL_ERROR - transaction not committed: "+raftgroup.ErrStopping.Error())
 }
 
-// After a broker was paused, it writes buffered deliveries only once the leader confirms that
-// they still belong to the client.
+// A broker's process may be paused (by SIGSTOP, for example). Afterwards the broker writes buffered
+// deliveries only once the leader confirms that they still belong to the client.
 func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -514,7 +515,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 			w.Tick()
 		}
 		if d, body := c.Delivery(); d.Redelivered || body != fmt.Sprint(i) {
-			t.Fatalf(bt.BrokenPromise+"got %q, redelivered %t, want %d", body, d.Redelivered, i)
+			t.Fatalf(bt.BrokenPromise+"got message %q, redelivered %t; want message %d, not redelivered", body, d.Redelivered, i)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. Up to
-// seven copies of a message are in memory on its way to the log and to a consumer. They must fit in
-// the memory that remains above the default memory limit. That limit is 40 % of the machine's memory.
+// seven copies of a message are in memory on its way to the log and to a consumer. The default
+// memory limit is 40 % of the machine's memory, and the copies must fit in the remaining memory.
 const memoryPerMessage = 16
 
 // largestMessage returns the largest body that a broker accepts on a machine with the given memory,

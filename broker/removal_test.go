@@ -36,8 +36,8 @@ func TestClusterShrinksToOneDespiteNeverStartedMember(t *testing.T) {
 	bt.Confirming(t, c.Address("b1")).ExpectQueue("q", want...)
 }
 
-// A removed broker's vote is needed until it has left the raft group. Until then it must be able to
-// restart, and a restarted peer must be able to reach it.
+// A removed broker's vote is needed until that broker has left the raft group. Until then the broker
+// must be able to restart, and a restarted peer must be able to reach it.
 func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 	t.Parallel()
 	for _, both := range []bool{false, true} {
@@ -49,7 +49,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 			if err := source.Remove(t.Context(), "b2"); err != nil {
 				t.Fatal(err)
 			}
-			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin, because b2 is removed but still voting only briefly.
+			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin: b2 keeps its vote for only a moment after its removal.
 				runtime.Gosched()
 			}
 			c.cut("b1")
@@ -140,7 +140,7 @@ func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	c.Remove("b2")
 }
 
-// If dropping a copy fails, it is retried, and nothing of the copy stays on disk.
+// A failed attempt to drop a copy is retried, and nothing of the copy stays on disk.
 func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)

@@ -14,8 +14,8 @@ import (
 type simClock struct {
 	ahead int64
 	known bool
-	// asked is how often leaders read their wall clocks, minus how often the group's time jumped.
-	// Each reading can explain one jump.
+	// This field counts how often leaders read their wall clocks, minus how often the group's time
+	// jumped. Each reading can explain one jump.
 	asked int
 }
 
@@ -24,7 +24,7 @@ const (
 	simLate = time.Second
 	// simLeap exceeds the largest difference between two wall clocks.
 	simLeap = 3 * time.Hour
-	// simSlow bounds how much a group's time falls behind in a run.
+	// simSlow bounds how far a group's time may fall behind the true time in one run.
 	simSlow = 10 * time.Minute
 )
 
@@ -47,7 +47,7 @@ func (p *simProcess) wallClock(g entry.GroupID) func() time.Time {
 	}
 }
 
-// passes checks that a group's time advances with the true time.
+// The method "passes" checks that a group's time advances with the true time.
 func (g *simModelGroup) passes(now int64) {
 	c, ahead := &g.clock, now-int64(g.s.now)
 	switch {

@@ -14,8 +14,8 @@ import (
 // simDead is the name of the queue that dead letters go to.
 const simDead = "dead"
 
-// wanted returns the declaration of the nth queue. If the plan has dead letters, they go from the
-// first queue to the last.
+// The method "wanted" returns the declaration of the nth queue. If the plan has dead letters, they
+// go from the first queue to the last.
 func (s *simulation) wanted(n int) topology.Queue {
 	q := topology.Queue{Vhost: "/", Name: fmt.Sprintf("q%d", n), Durable: true, Type: "quorum", Arguments: amqp.Table{}}
 	switch {
@@ -55,7 +55,7 @@ func (s *simulation) isDead(id entry.QueueID) bool {
 	return s.plan.rejects > 0 && len(s.queues) == s.plan.queues && id == s.queues[len(s.queues)-1]
 }
 
-// published returns the queues that publishers publish to.
+// The method "published" returns the queues that publishers publish to.
 func (s *simulation) published() []entry.QueueID {
 	if s.plan.rejects > 0 {
 		return s.queues[:len(s.queues)-1]
@@ -83,30 +83,31 @@ func (ch *simChannel) reject(d simDelivery) bool {
 // simDeaths is the model of dead letters.
 type simDeaths struct {
 	byContent map[string]*simDeath
-	events    int            // a counter that orders rejections, deaths and dead letters
-	reached   map[string]int // for each order of events, the position of the latest dead letter to arrive
+	events    int            // a counter that orders rejections, deaths (removals from a queue) and dead letters
+	reached   map[string]int // by simTurn.order: the event number of the dead letter that arrived last
 }
 
 // simDeath records how one message was dead-lettered.
 type simDeath struct {
-	// promised is true if all brokers were assigning sequence numbers to deaths when the message was
-	// published. Only then must its dead letter arrive exactly once and in order.
+	// This field is true if all brokers were assigning sequence numbers to deaths when the message was
+	// published. The dead letter must arrive exactly once and in order only if the field is true.
 	promised   bool
 	rejections []simTurn
-	turns      []simTurn // the positions that its dead letter must respect
+	turns      []simTurn // the message's positions in the orders that its dead letter must respect
 	at         time.Duration
 	letters    []queue.Death // the numbered dead letters that have arrived
 	arrived    int           // the event number of its dead letter; 0 before it arrives
 }
 
-// simTurn is a position in one order of events.
+// simTurn is a position in one ordered series of events, such as the rejections of one channel.
 type simTurn struct {
 	order string
 	event int
 }
 
 // simRemovals names the order of all deaths other than rejections, across groups. While a queue is
-// being relocated, a dead letter must respect that order for up to simMovePatience after its death.
+// being relocated, a dead letter must respect that order for up to simMovePatience after the
+// message's death.
 const (
 	simRemovals     = "the removals"
 	simMovePatience = 10 * time.Second
@@ -141,7 +142,7 @@ func (s *simulation) numbersDeaths() (all bool) {
 	return all
 }
 
-// die notes the deaths that a group has committed.
+// The method "die" records the deaths that a group has committed.
 func (m *simModel) die(q *simQueue, op *queue.Op) {
 	for _, r := range op.Ranges {
 		for id := r.First; id <= r.Last && q != nil; id++ {
@@ -187,14 +188,14 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	return true
 }
 
-// acked records that a client has acked a message, or received it in no-ack mode.
+// The method "acked" records that a client has acked a message, or received it in no-ack mode.
 func (m *simModel) acked(d simDelivery) {
 	message := m.held(d)
 	message.seen, message.acked = true, true
 }
 
-// held returns the model's message for a delivery. If the delivering group has dropped the queue,
-// the message has since gone to another channel, and held returns an empty placeholder.
+// The method "held" returns the model's message for a delivery. If the delivering group has dropped
+// the queue, the message has since gone to another channel, and the result is an empty placeholder.
 func (m *simModel) held(d simDelivery) *simMessage {
 	if q := m.queues[d.place()]; q != nil {
 		return q.messages[d.Message]
@@ -202,9 +203,9 @@ func (m *simModel) held(d simDelivery) *simMessage {
 	return new(simMessage)
 }
 
-// died reports whether a settled message was rejected, expired, or dropped by the length limit, and
-// checks that its dead letter has arrived. A length limit of n explains a death only if at least n
-// messages were enqueued after the message.
+// The method "died" reports whether a settled message was rejected, expired, or dropped by the
+// length limit. It also checks that the message's dead letter has arrived. A length limit of n
+// explains a death only if at least n messages were enqueued after the message.
 func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	s := m.s
 	if message.acked || message.at.queue != s.queues[0] {

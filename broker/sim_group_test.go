@@ -75,7 +75,7 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 	}
 }
 
-// applied compares a broker's state machine with the other brokers' and with the model.
+// applied compares a broker's state machine with the model and with the other brokers' machines.
 func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint64) {
 	if index == uint64(len(g.log)) {
 		for at, q := range g.model.queues {

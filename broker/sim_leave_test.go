@@ -43,14 +43,14 @@ func countActive(m *topology.Members) (n int) {
 	return n
 }
 
-// removed ends the broker's process after the process has learned that the broker was removed.
+// The method "removed" ends the broker's process once the process has learned of the removal.
 func (b *simBroker) removed() {
 	b.s.tell("%s was removed", b.name)
 	b.end()
 	b.anew()
 }
 
-// anew lets a removed broker rejoin under its old name, as a new member.
+// The method "anew" lets a removed broker rejoin under its old name, as a new member.
 func (b *simBroker) anew() {
 	b.s.counts.removed++
 	b.empty()

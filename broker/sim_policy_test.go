@@ -63,8 +63,9 @@ func (s *simulation) declareMore(by *simProcess) {
 	}()
 }
 
-// obeys describes the first violation that it finds, or returns "". There are two kinds: a copy of
-// a queue has settings that differ from its policies, or a broker has more queues than a limit allows.
+// The method "obeys" checks that the brokers obey the policies and limits. It describes the first
+// violation that it finds, or returns "". A violation is either a copy of a queue whose settings
+// differ from the queue's policies, or a broker that has more queues than a limit allows.
 func (s *simulation) obeys() string {
 	for _, b := range s.brokers {
 		queues := 0

@@ -3,8 +3,8 @@ package client
 import "time"
 
 const (
-	// A nack that arrives within promptNack after the message was sent is called "prompt". It suggests
-	// a full queue, rather than a broker that timed out waiting for other copies.
+	// A nack that arrives within promptNack after the message was sent is called "prompt". Such a nack
+	// suggests that the queue is full, not that the broker timed out waiting for other copies.
 	promptNack = time.Second
 	// maxNacks is the number of prompt nacks after which a message fails. One nack is not enough,
 	// because a broker that is stopping, or whose log has failed, nacks all unconfirmed messages. A

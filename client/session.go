@@ -31,8 +31,8 @@ type session struct {
 	}
 }
 
-// openSession connects to a broker. It calls notify whenever the broker blocks or unblocks
-// publishers. The session's goroutine ends with the connection.
+// openSession connects to a broker. It calls the given function whenever the broker blocks or
+// unblocks publishers. The session's goroutine ends with the connection.
 func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify func(State, error)) (*session, error) {
 	conn, pipe, err := dial(ctx, c, to, role)
 	if err != nil {
@@ -47,12 +47,12 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 	return s, nil
 }
 
-// dial opens an AMQP connection within ctx and DialTimeout.
+// dial opens an AMQP connection. It gives up when ctx ends or DialTimeout has passed.
 func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connection, *pipe, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // After this function is called, ctx no longer interrupts the socket.
+	release := func() bool { return true } // Calling this function value stops ctx from interrupting the socket.
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {

@@ -13,10 +13,9 @@ type Reason uint8
 const (
 	// Started: no broker knew of an earlier leader.
 	Started Reason = iota + 1
-	// Silent: the leader's beats stopped.
+	// Silent: the leader's heartbeats stopped.
 	Silent
-	// Gone: the backbone lost the route to the leader, or the leader announced its
-	// stop.
+	// Gone: the backbone lost the route to the leader, or the leader announced that it is stopping.
 	Gone
 	// HandedOver: the leader's broker is being stopped.
 	HandedOver
@@ -25,7 +24,8 @@ const (
 	// Ordered: an operator requested the transfer.
 	Ordered
 	// Unstuck: one broker could not work with the leader, though others could. Either that broker could
-	// not reach the leader, or it had a Fence against the leader's term, which only a higher term passes.
+	// not reach the leader, or it had a Fence against the leader's term. Such a broker accepts entries
+	// again only in a higher term.
 	Unstuck
 	// Raft: raft's own election timeout expired, or the reason is unknown.
 	Raft
@@ -43,14 +43,14 @@ func (r Reason) String() string {
 	return reasonNames[0]
 }
 
-// MirrorPosition is one mirror's log position in a round.
+// MirrorPosition is one mirror's log position in an election round.
 type MirrorPosition struct {
 	Broker   string
 	Position entry.Position
 	// Fenced is true if the mirror had a fence, so that earlier leaders could no longer append after
 	// Position.
 	Fenced bool
-	// Unfit is whether the mirror's log hung or its broker was being stopped.
+	// Unfit is true if the mirror's log was hanging or the mirror's broker was being stopped.
 	Unfit bool
 }
 
@@ -68,8 +68,8 @@ type Promotion struct {
 	// Clean is false if an ack quorum below the majority was in use and the election compared too few
 	// positions. In that case a confirmed message may be lost.
 	Clean bool
-	// Leaderless is how long the group had no leader, counted from the previous leader's last sign of
-	// life.
+	// Leaderless is how long the group had no leader, counted from when the previous leader was last
+	// heard from.
 	Leaderless time.Duration
 	// Positions lists the positions that were compared, best first.
 	Positions []MirrorPosition
@@ -176,7 +176,7 @@ func (e *Elector) receiveTransfer(now time.Time, m Message) {
 	}
 }
 
-// record reports a promotion to the owner.
+// record reports a promotion to the Elector's owner.
 func (e *Elector) record(p Promotion) {
 	e.pendingPromotion, e.earlyPromotion = nil, nil
 	e.act(Action{Kind: Promoted, Promotion: &p})

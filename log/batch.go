@@ -2,12 +2,12 @@ package log
 
 import "encoding/binary"
 
-// batch encodes the records of one group commit, and assigns each a segment and an offset. A segment
-// ends with the record that makes it reach the segment size.
+// batch encodes the records of one group commit, and assigns each record a segment and an offset. A
+// segment ends with the record that brings it to or beyond the segment size.
 type batch struct {
 	limit int64  // segment size in bytes
 	bytes []byte // the records with their length prefixes, as they are written
-	rolls []roll // the segments that this batch begins
+	rolls []roll // the points at which this batch starts a new segment
 
 	// These fields hold the position of the next record. The position carries over to the next batch.
 	segment  uint32 // segment.id
@@ -19,7 +19,7 @@ type batch struct {
 // roll is the point in a batch where a new segment begins.
 type roll struct {
 	at    int    // offset in batch.bytes
-	first uint64 // segment.first
+	first uint64 // the sequence number of the new segment's first record
 }
 
 // add encodes a record, sets its size and offset, and returns the id of its segment. This is the
@@ -41,7 +41,7 @@ func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	return segment
 }
 
-// reset empties the batch. It frees the buffer if a large body has made it grow.
+// reset empties the batch. It frees the buffer if a large body has enlarged the buffer.
 func (b *batch) reset() {
 	if len(b.bytes) > keepBytes {
 		b.bytes = nil

@@ -36,7 +36,7 @@ type fileWriter interface {
 	io.WriterAt
 }
 
-// osFiles implements files with the operating system.
+// osFiles implements the interface "files" with calls to the operating system.
 type osFiles struct{}
 
 func (osFiles) sync(f *os.File) error { return syncData(f) }

@@ -20,7 +20,7 @@ import (
 //  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
 //  4. The op Arrived says that all those messages have arrived. A message that is later requeued in
-//     the former group also moves to this group, and keeps its position.
+//     the former group also moves to this group, and keeps its position in the queue.
 //
 // A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed
 // until the consumers have reattached in this group, so that the same consumer stays active.
@@ -37,15 +37,15 @@ type arrival struct {
 }
 
 // formerProducer is a producer's deduplication window from a former group. The window covers all
-// queues of that group. A producer's key may appear once for each group that the queue was in.
+// queues of that group. A queue may hold the same producer key once for each of its former groups.
 type formerProducer struct {
 	key    string
 	window dedupWindow
 }
 
 // formerProducerMemory limits which producers are relocated with a queue: they must have published
-// within this time. That is enough because a producer retries unconfirmed publishes as soon as it
-// reconnects.
+// within this time. The time is long enough, because a producer retries unconfirmed publishes as
+// soon as it reconnects.
 const formerProducerMemory = 10 * time.Minute
 
 // maxFormerProducers limits how many producers are relocated with a queue; the newest are chosen.
@@ -64,7 +64,7 @@ func (q *queueState) withheld(id uint64) bool {
 // is withheld may do neither, because older messages must be dead-lettered first.
 func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
 
-// rankOf returns the rank of levelOf(id).
+// rankOf returns the rank of the priority level that a message belongs to (see levelOf).
 func (q *queueState) rankOf(id uint64) int {
 	if rank := id >> rankShift; rank <= uint64(len(q.lower)) {
 		return int(rank)
@@ -72,8 +72,8 @@ func (q *queueState) rankOf(id uint64) int {
 	return 0
 }
 
-// number distinguishes the queue from earlier queues with the same id. It is 0 if the queue was
-// created in this group.
+// number returns a value that distinguishes the queue from earlier queues with the same id. The
+// value is 0 if the queue was created in this group.
 func (q *queueState) number() uint64 {
 	if q.arrival == nil {
 		return 0
@@ -82,8 +82,9 @@ func (q *queueState) number() uint64 {
 }
 
 // AppendAdopt appends the op with which another group takes over a queue. It returns false if the
-// queue does not exist. The caller picks the number at random. The op captures the queue's current
-// state, so publishes must be held back until the other group has the queue.
+// queue does not exist. The caller picks the last argument at random (see queueState.number). The
+// op captures the queue's current state, so publishes must be held back until the other group has
+// the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
 	q := m.find(id)
 	if q == nil {
@@ -150,14 +151,15 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
 // AppendAbandon appends the removal of a queue that was relocated to another group. The last argument
-// must match queueState.number. If the queue has come back since, it has a different number and the
-// op does nothing.
+// must match queueState.number. If the queue has meanwhile been relocated back to this group, it has
+// a different number and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
 
 // adopt creates a queue that is relocated here from another group. It never replaces an existing queue,
-// because a late Adopt may find the queue already in use. A stale queue must be abandoned first.
+// because a late Adopt op may find that queue already in use. A stale queue must first be removed
+// with the op Abandon.
 func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error {
 	settings, err := op.Settings()
 	if err != nil {
@@ -215,7 +217,7 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 			l.Last++
 			id = l.Last // The message was published to the former group after AppendAdopt.
 			if op.Restored.redelivered {
-				deliveries = max(deliveries, 1) // Mark only this message: RedeliverTo would mark all waiting ones.
+				deliveries = max(deliveries, 1) // Mark only this message: RedeliverTo would mark all waiting messages.
 			}
 		} else if op.Restored.redelivered {
 			l.RedeliverTo = max(l.RedeliverTo, id)
@@ -250,7 +252,8 @@ func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	return false, true
 }
 
-// forgetFormerProducers drops the producers of former groups once producerMemory has passed.
+// forgetFormerProducers drops the producers of former groups once the period producerMemory has
+// passed since the op Adopt.
 func (q *queueState) forgetFormerProducers(now int64) {
 	if a := q.arrival; a != nil && a.producers != nil && now-a.since >= int64(producerMemory) {
 		a.producers = nil
@@ -283,8 +286,8 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// The method arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id than
-// messages that were already delivered.
+// The method "arrived" handles fx.Relocated and fx.Arrived. A relocated message may have a lower id
+// than messages that were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Relocated {
 		dq, id := d.open(m.Queue), uint64(m.Message)

@@ -23,8 +23,8 @@ const (
 	maxMessageSize = 5 * binary.MaxVarintLen64
 )
 
-// Snapshot is a machine's state at one index. Later entries don't change it, so another goroutine
-// may write it.
+// Snapshot is a machine's state at one index. Later entries don't change the snapshot, so another
+// goroutine may write it out as a checkpoint.
 type Snapshot struct {
 	applied    uint64
 	now        int64
@@ -56,7 +56,7 @@ type producerImage struct {
 	window  dedupWindow
 }
 
-// tableImage is a snapshot of a table of times, sizes or deaths.
+// tableImage is a snapshot of a table of times, body sizes or dead-lettering records.
 type tableImage[V comparable] struct {
 	count  int
 	chunks []*chunk[V]
@@ -100,8 +100,8 @@ func (m *Machine) Snapshot() *Snapshot {
 // Applied returns the index of the last entry in the snapshot.
 func (s *Snapshot) Applied() uint64 { return s.applied }
 
-// Checkpoint writes the state in the format described in doc.go: O(messages), about 8 bytes each.
-// It fails only if w fails.
+// Checkpoint writes the state in the format described in doc.go. It takes O(messages) time and
+// writes about 8 bytes per message. It fails only if w fails.
 func (m *Machine) Checkpoint(w io.Writer) error { return m.Snapshot().Checkpoint(w) }
 
 // Checkpoint writes the snapshot, as Machine.Checkpoint does.
@@ -141,8 +141,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	return out.err
 }
 
-// version returns the oldest checkpoint version that can hold the state. So if an older broker can
-// read all ops that were applied, it can also read the checkpoint.
+// version returns the oldest checkpoint version that can hold the state. As a result, an older
+// broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):

@@ -122,7 +122,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 	w.claimed[q] = got
 }
 
-// pause pauses a consumer, or ends one pause.
+// pause pauses a consumer, or ends one of the consumer's pauses.
 func (w *dispatchModel) pause(t *rapid.T) {
 	id := ConsumerID(die(t, int(w.nextID)+1))
 	switch _, attached := w.specs[id]; {
@@ -202,7 +202,8 @@ func (w *dispatchModel) get(t *rapid.T, q entry.QueueID, ch ChannelID) {
 	}
 }
 
-// getLostAnswer expects that a Get repeats an earlier answer that was lost, if there is one.
+// getLostAnswer checks whether the answer to an earlier Get was lost. If so, it expects the next Get
+// to repeat that answer.
 func (w *dispatchModel) getLostAnswer(t *rapid.T, q entry.QueueID, ch ChannelID) bool {
 	for len(w.lostAnswers[ch][q]) > 0 {
 		id := w.lostAnswers[ch][q][0]
@@ -219,8 +220,8 @@ func (w *dispatchModel) getLostAnswer(t *rapid.T, q entry.QueueID, ch ChannelID)
 	return false
 }
 
-// breakLink suspends a channel. If the channel is already suspended, breakLink resumes it as if some
-// of its deliveries had been lost.
+// breakLink suspends a channel. If the channel is already suspended, breakLink resumes the channel
+// as if some of its deliveries had been lost.
 func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 	if w.d.channels[ch] == nil {
 		return
@@ -263,14 +264,14 @@ func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 		got = append(got, fmt.Sprint(d.Queue, d.Message, d.Consumer))
 	})
 	if !slices.Equal(got, again) {
-		t.Fatalf("channel %d: resent %v, want %v", ch, got, again)
+		t.Fatalf("channel %d: Resume resent %v, want %v", ch, got, again)
 	}
 	if len(changes) != len(returned) {
-		t.Fatalf("requeued %v, want %v", changes, returned)
+		t.Fatalf("Resume requeued %v, want %v", changes, returned)
 	}
 	for _, c := range changes {
 		if !slices.Equal(c.Ranges, returned[c.Queue]) {
-			t.Fatalf("requeued %v, want %v", changes, returned)
+			t.Fatalf("Resume requeued %v, want %v", changes, returned)
 		}
 		w.propose(AppendRequeue(nil, c.Queue, c.Ranges))
 	}
@@ -312,12 +313,12 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 			w.commit()
 		}
 		w.d.NewlyActive(func(ConsumerID) {})
-		for id, c := range w.specs { // Act as the consumers' gateways would.
+		for id, c := range w.specs { // Remember each consumer's precedence, as its gateway would.
 			c.Precedence = w.d.Precedence(id)
 			w.specs[id] = c
 		}
 		held := maps.Clone(w.given)
-		specs := w.specs // lead replaces w.specs
+		specs := w.specs // The call of w.lead below replaces w.specs.
 		told := die(t, 2) == 1
 		if !told {
 			w.apply(AppendMarkRedelivered(nil, 0))
@@ -432,7 +433,7 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 
 // resubmit proposes an op that was already submitted to an earlier leader. A Requeue may refer to
 // messages that another channel now holds or has settled. A Settle never refers to such messages,
-// because it would have been applied before they were redelivered.
+// because the Settle would have been applied before those messages were redelivered.
 func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	info, ok := w.m.Queue(q)
 	if !ok {

@@ -40,12 +40,12 @@ func (s *Settings) exceededBy(messages, bytes uint64) bool {
 // totals are a number of messages and the bytes of their bodies.
 type totals struct{ messages, bytes uint64 }
 
-// minus subtracts, stopping at 0.
+// minus returns the totals less the given amounts. Neither total goes below 0.
 func (l totals) minus(messages, bytes uint64) totals {
 	return totals{l.messages - min(messages, l.messages), l.bytes - min(bytes, l.bytes)}
 }
 
-// plus adds signed amounts, stopping at 0.
+// plus returns the totals with the given signed amounts added. Neither total goes below 0.
 func (l totals) plus(messages, bytes int64) totals {
 	if messages < 0 {
 		l = l.minus(uint64(-messages), 0)
@@ -58,8 +58,8 @@ func (l totals) plus(messages, bytes int64) totals {
 	return totals{l.messages + uint64(messages), l.bytes + uint64(bytes)}
 }
 
-// bodySize returns the size that counts towards a byte limit: the body only, as in RabbitMQ. If
-// content does not parse, all its bytes count.
+// bodySize returns the size that counts towards a byte limit: the body only, as in RabbitMQ. If the
+// content can't be parsed, all its bytes count.
 func bodySize(content []byte) uint32 {
 	c, err := entry.ParseContent(content)
 	if err != nil {
@@ -86,19 +86,19 @@ func (q *queueState) bodySizeOf(id uint64) uint32 {
 	return max(size, 1) - 1
 }
 
-// removeBodySizes forgets the body sizes of messages first…last.
+// removeBodySizes forgets the body sizes of the messages in an inclusive range of ids.
 func (q *queueState) removeBodySizes(first, last uint64) {
 	if q.bodySizes != nil && q.bodySizes.live > 0 {
 		q.bodySizes.deleteRange(first, last, func(_ uint64, size uint32) { q.bodyBytes -= uint64(size - 1) })
 	}
 }
 
-// full reports whether the queue refuses a message with a body of that size. The rule is the same
+// full reports whether the queue refuses a message with the given body size. The rule is the same
 // as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
 // Consumers may have had spare capacity when the leader built the batch. The ready messages that fit
-// into that capacity are about to be delivered, so they don't count towards the limit. They are
-// assumed to be of average size.
+// into that capacity are about to be delivered, so they don't count towards the limit. Those
+// messages are assumed to be of average size.
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	if q.capacity > 0 && ready.messages < q.capacity {
@@ -130,11 +130,12 @@ func (m *Machine) requeue(q *queueState, r entry.Range) {
 }
 
 // AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
-// queue until a Settle op removes them. Ids that are gone are ignored.
+// queue until a Settle op removes them. Ids that are no longer in the queue are ignored.
 //
 // The op is used for messages that DropHead removes and that will be dead-lettered. Without the op,
-// only the current leader would know that they were removed. Under a later leader the queue might have
-// room for them, and that leader would deliver them although their dead letters were published.
+// only the current leader would know that the messages were removed. Under a later leader the queue
+// might have room for them. That leader would then deliver them, although they had already been
+// dead-lettered.
 func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Drop, q), ranges)
 }

@@ -33,7 +33,7 @@ const (
 // Config configures a Node. Group, ID, Voters, Log and Notify are required. Transport is required if
 // there is more than one voter. A limit of 0 selects its default.
 type Config struct {
-	// Group identifies the group, and so its log entries and its state machine.
+	// Group identifies the group, and with it the group's log entries and state machine.
 	Group entry.GroupID
 	// ID is this member's raft id: the incarnation of the broker's data
 	// directory. An id whose log was lost must never be used again.
@@ -44,8 +44,8 @@ type Config struct {
 	// replaced there may be fewer voters. Quorums are still based on Copies, so confirmed entries are
 	// stored as safely as with all members.
 	Copies int
-	// Members is the group's configuration at the position Applied. The owner keeps it with the
-	// checkpoint. If Members is empty, Voters is used.
+	// Members is the group's configuration at the position Config.Applied. The owner stores the
+	// configuration with the checkpoint. If this field is empty, Config.Voters is used.
 	Members Members
 	// Promised is the last position of a log that this member has since discarded. Until its log
 	// reaches that position again, the member does not lead and does not vote for a candidate whose
@@ -55,20 +55,20 @@ type Config struct {
 	Log Log
 	// Transport carries messages to the other members.
 	Transport Transport
-	// Notify gets the completion of each write, in order, on the log's goroutine. It
-	// must not block for long and must not call the Node: it posts to the owner's loop,
-	// which calls Node.Completed. A completion covers all earlier ones, so an owner may
-	// keep only the newest.
+	// Notify receives the completion of each write, in order, on the log's goroutine. Notify must not
+	// block for long and must not call the Node. Instead it posts the completion to the owner's loop,
+	// which calls Node.Completed. A completion covers all earlier ones, so an owner may keep only the
+	// newest.
 	Notify func(Completion)
-	// Applied is the position up to which the state machine's checkpoint
-	// covers the log; entries after it are applied again.
+	// Applied is the position of the last entry that the state machine's checkpoint includes. Later
+	// entries are applied again.
 	Applied entry.Position
 
 	// If PiggybackCommits is set, a leader sends a new commit index with the next entries, or at the
-	// next tick at the latest. SendCommits sends it at once.
+	// next tick at the latest. SendCommits sends the commit index at once.
 	PiggybackCommits bool
 	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for the mirrors that
-	// are not needed for a commit. The owner calls SendDelayed to send them. See lazy_append.go.
+	// are not needed for a commit. The owner sends the entries with SendDelayed. See lazy_append.go.
 	LazyAppends bool
 	// Feeder reads entries for mirrors that are far behind. If it is nil, the Node reads their entries
 	// from the Log on the owner's loop, as for any other mirror.
@@ -77,9 +77,9 @@ type Config struct {
 	// Recent bounds the memory for recent entries, across all groups that share it. By default the
 	// group gets its own 16 MiB.
 	Recent *Budget
-	// OnRecent is called from Advance when the Ring grows beyond its idle size. The owner calls
-	// ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer entries evict
-	// them.
+	// OnRecent is called from Advance when the Ring of recent entries grows beyond its idle size. The
+	// owner calls ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer
+	// entries evict them.
 	OnRecent func()
 	// MaxUncommitted bounds the payload bytes that are proposed but not yet applied. Beyond this bound,
 	// Propose returns ErrBusy. A single proposal may be of any size. 64 MiB by default.
@@ -94,9 +94,9 @@ type Config struct {
 	// default.
 	MaxInflight uint64
 	// RetainReachable, RetainUnreachable and RetainFollower bound how many bytes of the log RetainFrom
-	// retains. RetainReachable applies to a mirror that answers, so that it can catch up under load (1 GiB
-	// by default). RetainUnreachable applies to a mirror that does not answer (64 MiB). RetainFollower
-	// applies while this member is a follower (4 MiB).
+	// retains. RetainReachable applies to a mirror that answers, so that the mirror can catch up under
+	// load (1 GiB by default). RetainUnreachable applies to a mirror that does not answer (64 MiB).
+	// RetainFollower applies while this member is a follower (4 MiB).
 	RetainReachable, RetainUnreachable, RetainFollower uint64
 
 	// Logger defaults to slog.Default.
@@ -118,7 +118,7 @@ type Log interface {
 	// entry. They are equal if no entry follows the checkpoint, and zero if there never
 	// was an entry.
 	Bounds(group entry.GroupID) (floor, last entry.Position)
-	// Term returns the term of the entry at index, which lies between floor and last.
+	// Term returns the term of the entry at an index. The index lies within the group's Bounds.
 	Term(group entry.GroupID, index uint64) (uint64, error)
 	// Read returns the entries from index lo on, up to but not including hi: as many as
 	// fit into maxBytes of payload, and at least one. The payloads belong to the
@@ -136,9 +136,9 @@ type HardState = entry.HardState
 
 // Transport carries messages to the other members of the group.
 type Transport interface {
-	// Send takes messages for delivery, each to the member in its field To. It
-	// must not block, must not keep the slice, and must not change a message.
-	// It may lose, duplicate and reorder messages.
+	// Send takes messages for delivery. The field To of each message names the receiving member.
+	// Send must not block, must not keep the slice, and must not change a message. It may lose,
+	// duplicate and reorder messages.
 	Send(messages []*raftpb.Message)
 }
 

@@ -5,8 +5,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// An idle group needs no ticks. The owner stops ticking once Idle is true. Before it ticks again, it
-// calls InvalidateLease, because the other members may have elected a new leader.
+// An idle group needs no ticks. The Node's owner stops ticking once Idle returns true. Before the
+// owner ticks again, it calls InvalidateLease, because the other members may have elected a new leader.
 
 // Idle reports whether this member has nothing to write, send or apply. A leader is idle only if, in
 // addition, all other members respond and have all entries and the commit index.
@@ -39,12 +39,12 @@ func (n *Node) InvalidateLease() {
 	}
 }
 
-// unsolicitedContext is the context of an unsolicited heartbeat response. Such a response does not prove that its
-// sender still follows this leader.
+// unsolicitedContext is the context of an unsolicited heartbeat response. Such a response does not
+// prove that its sender still follows this leader.
 const unsolicitedContext = "?"
 
-// AskLeader sends an unsolicited heartbeat response. It prompts an idle leader, which sends no
-// heartbeats, to check which entries this member lacks.
+// AskLeader sends an unsolicited heartbeat response. An idle leader sends no heartbeats, so this
+// response is what prompts the leader to check which entries this member lacks.
 func (n *Node) AskLeader() {
 	if n.err != nil || n.role != Follower || n.leader == raft.None {
 		return

@@ -8,12 +8,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// terms stores the term of every entry from the floor to the last, as runs of equal terms. A log
-// has one run per leader, so this takes a few machine words instead of eight bytes per entry. Terms never
-// decrease along a log.
+// terms stores the term of every entry from the floor (the checkpoint's position) to the end of the
+// log. The terms are stored as runs of equal values. A log has one run per leader, so the runs take
+// a few machine words instead of eight bytes per entry. Terms never decrease along a log.
 type terms struct {
 	// runs[i] is the first entry of a run. A run ends just before the next run, or at terms.last.
-	// Invariant: runs is never empty; Index and Term both ascend; runs[0].Index is the floor.
+	// Invariant: the slice is never empty; Index and Term both ascend; runs[0].Index is the floor.
 	runs []entry.Position
 	last uint64
 }
@@ -50,7 +50,7 @@ func (t *terms) end() entry.Position {
 	return entry.Position{Term: t.runs[len(t.runs)-1].Term, Index: t.last}
 }
 
-// at returns the term of the entry at index.
+// The method "at" returns the term of the entry at an index.
 //
 // REQUIRES: floor <= index <= last.
 func (t *terms) at(index uint64) uint64 {

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// subjects are the NATS subjects of messages; see doc.go.
+// The type "subjects" builds the NATS subjects of messages; see doc.go.
 type subjects struct {
 	prefix   [classes]string
 	self     uint8
@@ -32,8 +32,9 @@ func newSubjects(cluster string, founders []string, self uint8, epoch uint64) *s
 	return s
 }
 
-// subject returns the subject that reaches a set of brokers (bit n for broker n). If the set has
-// both founders and joined brokers, the subject reaches only the joined ones.
+// subject returns the subject that reaches a set of brokers (bit n for broker n). Founders are the
+// brokers that formed the cluster. If the set has both founders and brokers that joined later, the
+// subject reaches only the brokers that joined later.
 func (s *subjects) subject(c Class, set uint64) string {
 	s.mu.RLock()
 	subject, ok := s.mu.sets[c][set]
@@ -72,11 +73,11 @@ func (s *subjects) ownSubject(c Class) string {
 	return tokens(s.joinedPrefix(c), s.founders, int(s.self)+1, token) + ".>"
 }
 
-// joinedPrefix returns the subject prefix for brokers that joined later. Its class token differs from
-// the founders' token, so that no founder's subscription matches.
+// joinedPrefix returns the subject prefix for brokers that joined later. The token that names the
+// Class differs from the founders' token, so that no founder's subscription matches.
 func (s *subjects) joinedPrefix(c Class) string { return s.prefix[c] + "-joined" }
 
-// tokens appends one token to prefix for each number in [first, end).
+// tokens returns the prefix followed by one token for each number in [first, end).
 func tokens(prefix string, first, end int, token func(n int) string) string {
 	var b strings.Builder
 	b.WriteString(prefix)
@@ -94,8 +95,8 @@ func (s *subjects) noRespondersReply(c Class, n uint8) string {
 
 func (s *subjects) noRespondersSubject(c Class) string { return s.noRespondersOf(c, "*") }
 
-// noRespondersOf returns a reply subject for "no responders". Its class token differs from the one
-// in the subjects of ordinary messages, so that no broker's subscription for messages matches it.
+// noRespondersOf returns a reply subject for "no responders". The token that names the Class differs
+// from the token of ordinary messages, so that no subscription for those messages matches.
 func (s *subjects) noRespondersOf(c Class, n string) string {
 	return s.prefix[c] + "-nobody." + strconv.FormatUint(s.epoch, 16) + "." + n
 }

@@ -30,7 +30,7 @@ type QueueID uint64
 // position.
 type MessageID uint64
 
-// Range is the message ids from First to Last, both included.
+// Range holds the message ids from First to Last, both included.
 // Invariant: First <= Last.
 type Range struct{ First, Last MessageID }
 
@@ -87,8 +87,8 @@ type Entry struct {
 // stored value may be older than the last one that was set.
 type HardState struct{ Term, Vote, Commit uint64 }
 
-// Ref locates a message's Content. The content has Size bytes, and starts at Offset in the payload of
-// the group's entry at Index.
+// Ref locates a message's Content in the group's log. Index names the log entry. Offset and Size
+// give the content's start and length within that entry's payload, in bytes.
 type Ref struct {
 	Index  uint64
 	Offset uint32

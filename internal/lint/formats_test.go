@@ -21,7 +21,7 @@ type format struct {
 	name, since, code, constant, value, drawn string
 }
 
-// noFormats lists constants whose names look like format versions, but which are not.
+// noFormats lists constants that are not format versions, although their names suggest it.
 var noFormats = map[string]bool{
 	"broker/internal/amqpserver/handshake.go compatibleVersion": true,
 	"broker/version.go Version":                                 true,
@@ -143,7 +143,7 @@ func constantsOf(block *ast.GenDecl, info *types.Info) map[string]constant {
 		for _, name := range spec.(*ast.ValueSpec).Names {
 			if defined, ok := info.Defs[name].(*types.Const); ok {
 				values[name.Name] = defined.Val().ExactString()
-				n, _ := strconv.ParseInt(values[name.Name], 10, 64) // 0 if it is not a number
+				n, _ := strconv.ParseInt(values[name.Name], 10, 64) // The result is 0 if the value is not a number.
 				highest = max(highest, n)
 			}
 		}

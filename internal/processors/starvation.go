@@ -8,19 +8,20 @@ import (
 )
 
 const (
-	// sampleEvery is how often the run-queue delay is read. A read opens one file per thread, which
-	// is too costly for every call of Look. But if a call of Look is late by at least lateLook, it
-	// reads the delay at once.
+	// sampleEvery is how often the run-queue delay (the time that threads wait for a processor) is
+	// read. A read opens one file per thread, which is too costly for every call of Look. But a call
+	// of Look that is late by at least lateLook reads the delay at once.
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
 	// A process is starved if its threads' total run-queue delay exceeds both starvedShare × the
-	// elapsed time and starvedRatio × their run time. The second condition keeps brokers and clients
-	// that merely share a small machine from counting as starved: they wait about as long as they run.
+	// elapsed time and starvedRatio × their run time. Because of the second condition, brokers and
+	// clients that merely share a small machine do not count as starved: they wait about as long as
+	// they run.
 	starvedShare = 0.25
 	starvedRatio = 4
 	// starvedFor is how long a process keeps counting as starved after a sample that shows starvation.
-	// It is long because each change of the number of processors stops all threads, which is slow on
-	// a busy machine.
+	// The period is long because each change of the number of processors stops all threads, which is
+	// slow on a busy machine.
 	starvedFor = 30 * time.Second
 )
 
@@ -55,7 +56,8 @@ type Starvation struct {
 	until     time.Time // the process counts as starved until this time
 }
 
-// NewStarvation returns a Starvation that watches this process. It is not safe for concurrent use.
+// NewStarvation returns a Starvation that watches this process. A Starvation is not safe for
+// concurrent use.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
 // Look reports whether the process counts as starved. The second argument is how overdue this call is.

@@ -10,7 +10,7 @@ import (
 // of the problem, or "" if there is none.
 
 // maxTexts limits the total size of an object's description and tags, in bytes. Every broker keeps
-// them in memory, and reads them from a checkpoint as one record.
+// these texts in memory, and reads them from a checkpoint as one record.
 const maxTexts = 64 << 10
 
 // CheckName validates the name of an object whose type has no Check function of its own.

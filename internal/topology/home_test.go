@@ -42,10 +42,10 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 	steps := []Home{{Group: home.Group, Next: 2}, {Group: 2, Former: home.Group}, {Group: 2}}
 	for i, next := range steps {
 		if r := d.do(AppendRelocateQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesRelocated) != 1 {
-			t.Fatalf("step %d: %+v, want OK, the next Home and one moved queue", i, r)
+			t.Fatalf("step %d: result = %+v, want OK, the next Home and one relocated queue", i, r)
 		}
 		if late := d.do(AppendRelocateQueue(nil, before.ID, home, next)); late.Code != Missing {
-			t.Fatalf("repeating step %d: %+v, want Missing", i, late)
+			t.Fatalf("repeating step %d: result = %+v, want Missing", i, late)
 		}
 		if relocating := len(d.state.Relocating()); (relocating == 1) != (i < 2) {
 			t.Errorf("%d queues are relocating after step %d, want 1 before the last step and 0 after it", relocating, i)

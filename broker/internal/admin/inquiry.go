@@ -21,7 +21,7 @@ const (
 	// waiting request occupies one of the limiter's slots.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
-	// missingHeader lists the brokers whose data is missing from a response.
+	// missingHeader is the HTTP header that lists the brokers whose data is missing from a response.
 	missingHeader = "X-Missing-Brokers"
 )
 
@@ -35,8 +35,8 @@ type question struct {
 
 type askedKey struct{}
 
-// ownOnly reports whether a request concerns only this broker. This is true if another broker sent
-// the request, or if it has the parameter ?own=true.
+// ownOnly reports whether a request concerns only this broker. That is the case if another broker
+// sent the request, or if the request has the parameter ?own=true.
 func ownOnly(r *http.Request) bool {
 	return r.Context().Value(askedKey{}) != nil || isSet(r, "own")
 }
@@ -136,7 +136,7 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	return replies
 }
 
-// others tracks which of the other brokers have timed out.
+// The type "others" tracks which of the other brokers have timed out.
 type others struct {
 	mu     sync.Mutex
 	silent map[string]time.Time // time of the last timeout, by broker

@@ -25,9 +25,10 @@ func newBindingView(b *httpapi.Binding) httpapi.Binding {
 	return v
 }
 
-// propertiesKey identifies a binding among those with the same source and destination. It consists
-// of the escaped routing key ("~" if empty) and a hash of the arguments, if any. RabbitMQ hashes an
-// Erlang term instead. The difference is harmless, because clients only send the key back.
+// propertiesKey identifies a binding among those with the same source and destination. The result
+// consists of the escaped routing key ("~" if empty) and a hash of the arguments, if any. RabbitMQ
+// hashes an Erlang term instead. The difference is harmless, because clients only send the
+// properties key back.
 func propertiesKey(key string, arguments map[string]any) string {
 	name := strings.ReplaceAll(url.PathEscape(key), "~", "%7E")
 	if len(arguments) == 0 {
@@ -42,7 +43,7 @@ func propertiesKey(key string, arguments map[string]any) string {
 	return name + "~" + base64.RawURLEncoding.EncodeToString(hash)
 }
 
-// bindingNamed returns the binding whose properties key is name, or nil. Some clients escape the
+// bindingNamed returns the binding that has the given properties key, or nil. Some clients escape the
 // key again for the URL path and others don't, so both forms match. A "+" is first matched
 // literally, and then as a space, because RabbitMQ encodes a space as "+".
 func bindingNamed(list []httpapi.Binding, name string) *httpapi.Binding {

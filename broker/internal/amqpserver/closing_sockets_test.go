@@ -35,14 +35,14 @@ func TestClosingSocketIsClosed(t *testing.T) {
 				test.client(client, s)
 				s.reading.Wait()
 				if after := closed.at.Sub(start); after != test.after {
-					t.Errorf("closed after %v, want %v", after, test.after)
+					t.Errorf("the socket was closed after %v, want %v", after, test.after)
 				}
 			})
 		})
 	}
 }
 
-// closeTime notes when a socket is closed.
+// closeTime records when a socket is closed.
 type closeTime struct {
 	net.Conn
 	at time.Time

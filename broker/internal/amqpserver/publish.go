@@ -37,8 +37,8 @@ type incoming struct {
 	properties []byte
 	size, got  uint64 // announced and received size of the body, in bytes
 
-	// incoming.assembled is the part of a multi-frame body that has been received so far. If
-	// incoming.target is set, the slice holds the ops for that target, with the body at their end.
+	// The slice incoming.assembled holds the part of a multi-frame body that has been received so far.
+	// If incoming.target is set, the slice holds the ops for that target, with the body at their end.
 	assembled []byte
 	target    *target
 
@@ -55,7 +55,7 @@ func (ch *channel) dropContent() {
 	ch.incoming = incoming{}
 }
 
-// holdContent counts the memory of the partly received publish as held.
+// holdContent adds the memory of the partly received publish to the connection's held memory.
 func (ch *channel) holdContent() {
 	in := &ch.incoming
 	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
@@ -112,7 +112,7 @@ func (ch *channel) basicPublish(arguments []byte) error {
 	return nil
 }
 
-// keepOptions stores a copy of o, because o points into the content header's frame.
+// keepOptions stores a copy of the options, because they point into the content header's frame.
 func (in *incoming) keepOptions(o queueargs.PublishOptions) {
 	if o.Sequence > 0 {
 		o.Producer = append(in.options.Producer[:0], o.Producer...)

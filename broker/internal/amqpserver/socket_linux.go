@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// control calls f with the socket's file descriptor, if it has one.
+// control calls f with the socket's file descriptor, if the socket has one.
 func control(socket net.Conn, f func(fd int)) {
 	if secure, ok := socket.(interface{ NetConn() net.Conn }); ok { // unwrap TLS
 		socket = secure.NetConn()
 	}
 	if s, ok := socket.(syscall.Conn); ok {
 		if raw, err := s.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // It fails if the socket is closed.
+			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // Control fails if the socket is closed.
 		}
 	}
 }
@@ -33,7 +33,7 @@ func hungUp(socket net.Conn) (gone bool) {
 
 // hangUp ends both directions of a socket. The bytes that have arrived can still be read.
 func hangUp(socket net.Conn) {
-	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // It fails if already shut down.
+	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // Shutdown fails if the socket is already shut down.
 }
 
 // inspect asks the kernel about a TCP socket.
@@ -48,8 +48,8 @@ func inspect(socket net.Conn) (s socketState) {
 			return
 		}
 		// If the client doesn't read, its host gets TCP window probes instead of data. Probes can be
-		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are the
-		// times elapsed since those events, not timestamps.
+		// minutes apart, so a single lost probe is ignored. Last_ack_recv and Last_data_sent are not
+		// timestamps: they are the times since the last ack was received and the last data was sent.
 		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
 		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}
 	})

@@ -9,7 +9,7 @@ import (
 )
 
 // blocker holds the backlogs that wait for one event: room in a group's window (see groupWindow), a
-// refresh of the topology, or the end of a queue's relocation. It is guarded by Worker.mu.
+// refresh of the topology, or the end of a queue's relocation. A blocker is guarded by Worker.mu.
 type blocker struct {
 	blocked []*backlog
 }
@@ -54,8 +54,9 @@ type groupWindow struct {
 	full     blocker
 }
 
-// hasRoom reports whether more dead letters may be submitted to the group. The limit is soft: the
-// rest of a started batch may exceed it, so that the batch's messages need not be read again.
+// hasRoom reports whether more dead letters may be submitted to the group. The limit is soft: a
+// batch that was started is submitted in full, even beyond the limit, so that its messages need not
+// be read again.
 func (g *groupWindow) hasRoom() bool {
 	return g.inFlight.Count < gateway.MaxInFlightCount && g.inFlight.Bytes < gateway.MaxInFlightBytes
 }
@@ -83,7 +84,7 @@ func (w *Worker) admit() *backlog {
 	return nil
 }
 
-// Worker.submitted adds a submission to a group's window. Worker.completed removes the submission.
+// The method "submitted" adds a submission to a group's window, and the method "completed" removes it.
 func (w *Worker) submitted(to entry.GroupID, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// formatTimeout is how long a starting broker waits for all brokers to support the format that the
-	// definitions need. formatInterval is the polling interval.
+	// formatTimeout is how long a starting broker waits for all brokers to support the format level
+	// that the definitions need. formatInterval is the polling interval.
 	formatTimeout  = 3 * time.Second
 	formatInterval = 10 * time.Millisecond
 	// laterInterval is the retry interval for definitions that could not be applied yet.
@@ -54,7 +54,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 }
 
 // apply applies a file. If the file has the same hash as the last applied file, only the transient
-// objects are applied, since a restart removes them.
+// objects are applied, because a restart removes those objects.
 func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
 	if err := s.Metadata.CatchUp(ctx); err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// QueueTraffic counts what consumers did with a queue. A new leader starts from the totals
-// that its broker has recorded.
+// QueueTraffic counts what consumers did with a queue. A new leader continues counting from the
+// totals that its broker has recorded.
 type QueueTraffic struct {
 	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck uint64
 }
@@ -19,8 +19,8 @@ type QueueCounts struct {
 	Consumers      int
 	Bytes          uint64
 	Published      uint64
-	// Number distinguishes the queue from earlier queues with the same id in this group. It is set
-	// from format level 1 on.
+	// Number distinguishes the queue from earlier queues with the same id in this group. The field is
+	// set from format level 1 on.
 	Number uint64
 	// Oldest is when the oldest message arrived, in Unix nanoseconds; 0 if unknown.
 	Oldest int64
@@ -31,7 +31,8 @@ type QueueCounts struct {
 // so that a later release can add more values.
 const countFields = 13
 
-// NewCount asks for a queue's counts. They reflect all earlier submissions: see Session.AfterReadIndex.
+// NewCount asks for a queue's counts. The counts reflect all earlier submissions: see
+// Session.AfterReadIndex.
 func NewCount(q entry.QueueID) *Message {
 	return &Message{Kind: MsgCount, Queue: q, numbers: []uint64{uint64(q)}, m: countFields}
 }
@@ -44,7 +45,7 @@ func NewCountNow(queues ...entry.QueueID) *Message {
 // IsCountNow reports whether m was created by NewCountNow.
 func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 
-// NewCountReply carries the counts of queues. err is nil or queue.ErrNoQueue.
+// NewCountReply returns a reply with the counts of queues. The error is nil or queue.ErrNoQueue.
 func NewCountReply(queues []entry.QueueID, count func(entry.QueueID) QueueCounts, err error) *Message {
 	m := NewReply(err)
 	for _, q := range queues {
@@ -55,7 +56,7 @@ func NewCountReply(queues []entry.QueueID, count func(entry.QueueID) QueueCounts
 	return m
 }
 
-// Counts reads the reply to a MsgCount into counts, which has an element for each queue.
+// Counts reads the reply to a MsgCount into the given slice, which has an element for each queue.
 func (m *Message) Counts(counts []QueueCounts) error {
 	if len(m.numbers) != countFields*len(counts) {
 		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))

@@ -39,8 +39,8 @@ const maxRefusals = 16
 // and claims its channels' unacked messages. Each pause starts a new epoch.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
-	// partial holds the refusals received since o.epoch last changed, even if the leader never finished
-	// answering the claims that they belong to. Each refusal keeps its own epoch. Example: the
+	// partial holds the refusals received since o.epoch last changed. It includes refusals from epochs
+	// in which the leader did not answer all claims. Each refusal keeps its own epoch. Example: the
 	// Client claims messages 1 and 2 in epoch 1. The leader refuses message 1, and then the broker is
 	// paused again. In epoch 2 the Client claims only message 2. Message 1 may have been delivered again
 	// in between, and the refusal from epoch 1 must not apply to that delivery.
@@ -102,8 +102,9 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 // REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
 	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
-		// The process paused during this resume. A refusal in the old epoch would not cover the
-		// deliveries that are held now, so the Client repeats its claims in the new epoch.
+		// The process was paused while the Client was resuming its session. A refusal in the old epoch
+		// would not cover the deliveries that are held now, so the Client repeats its claims in the
+		// new epoch.
 		c.resume()
 		return
 	}

@@ -47,9 +47,9 @@ func lifetime(ms int64) time.Duration {
 	return time.Duration(min(ms, century.Milliseconds())) * time.Millisecond
 }
 
-// LeaderLocator returns the locator that selects the leader for a new queue, or nil.
-// x-queue-leader-locator takes precedence over the older x-queue-master-locator, which has
-// different values.
+// LeaderLocator returns the locator that selects the leader for a new queue, or nil. The argument
+// x-queue-leader-locator takes precedence over the older x-queue-master-locator. The two arguments
+// accept different values.
 func LeaderLocator(q *topology.Queue) any {
 	if v := q.Argument("x-queue-leader-locator"); v != nil {
 		return v
@@ -70,6 +70,6 @@ func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool
 	return exchange, key, keyed, ok
 }
 
-// InMemory reports whether q is kept in the memory of one broker only. Such a queue is lost
-// with its broker, and an exclusive one is deleted with its connection.
+// InMemory reports whether q is kept in the memory of one broker only. Such a queue is lost with its
+// broker. An exclusive queue is also deleted when its connection ends.
 func InMemory(q *topology.Queue) bool { return !q.Durable || q.Exclusive || q.AutoDelete }

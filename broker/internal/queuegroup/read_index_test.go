@@ -96,8 +96,9 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	})
 }
 
-// A cut-off leader must not report a queue's state; only a confirmed leader may. This covers whether
-// a queue is empty or unused for a delete, its counts for a declare, and whether a get finds nothing.
+// A cut-off leader must not report a queue's state; only a confirmed leader may. The rule applies
+// to the "empty" and "unused" checks of a delete, to the counts that a declare returns, and to the
+// reply that a get found no message.
 func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")

@@ -11,9 +11,9 @@ func asCarrier(c *queue.Consumer) {
 	c.NoAck, c.Exclusive, c.Priority = true, true, gateway.RelocationPriority
 }
 
-// The carrier is the consumer that takes a queue's messages to its new group. It replaces the queue's
-// consumers, whose connections may be slow to follow the queue. In this test, the next leader learns
-// of the carrier before it learns of those consumers.
+// The carrier is the consumer that takes a queue's messages to the queue's new group. The carrier
+// replaces the queue's other consumers, whose connections may be slow to switch to the new group. In
+// this test, the next leader learns of the carrier before it learns of those consumers.
 func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, u.Loop.Term()})

@@ -9,9 +9,9 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// Clients of a mirror may have far more in flight than the link to the leader holds, so submissions
-// must wait for room. Regression: the link refused the submissions, the gateway resent them all, and
-// this repeated for ever.
+// Clients of a mirror may have far more data in flight than the link to the leader can hold, so
+// submissions must wait for room. Regression: the link refused the submissions, the gateway resent
+// them all, and this cycle repeated forever.
 func TestMessagesWaitWhileALinkIsFull(t *testing.T) {
 	t.Parallel()
 	const clients, publishes = 3, 30

@@ -43,7 +43,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		has[id] = c.HasCopy("b1", id)
 	}
 	if len(has) != 3 || !has[1] && !has[2] && !has[3] || has[1] && has[2] && has[3] {
-		t.Fatalf("by group, whether b1 has a copy: %v; want copies of some but not all of the 3 groups", has)
+		t.Fatalf("the map from each group to whether b1 has a copy is %v; want copies of some but not all of the 3 groups", has)
 	}
 	c.Stop("b1", "b2", "b3")
 

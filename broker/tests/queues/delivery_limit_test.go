@@ -41,7 +41,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 	}
 	d := bt.Next(t, c.Subscribe("dead"))
 	if string(d.Body) != "poison" || bt.LastDeath(d) != "q delivery_limit 1" || d.Headers["x-first-death-reason"] != "delivery_limit" || d.Headers["a"] != "b" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want \"poison\" with one delivery_limit death", d.Body, d.Headers)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want \"poison\", dead-lettered once with the reason delivery_limit", d.Body, d.Headers)
 	}
 	if d := bt.Next(t, c.Subscribe("q")); string(d.Body) != "behind" || d.Redelivered {
 		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want 'behind', not redelivered", d.Body, d.Redelivered)

@@ -140,14 +140,14 @@ func TestBehaviour23ExpiredMessagesAreDeadLettered(t *testing.T) {
 		d := bt.Next(t, deliveries)
 		bt.Must(t, d.Ack(false))
 		if deaths := deathCounts(d); !slices.Equal(deaths, []string{test.queue + " expired 1"}) {
-			t.Errorf("the deaths are %v, want one expiry", deaths)
+			t.Errorf("the x-death entries are %v, want one expiry", deaths)
 		}
 		death := d.Headers["x-death"].([]any)[0].(amqp091.Table)
 		if string(d.Body) != test.queue || d.Expiration != "" || death["original-expiration"] != test.original {
 			t.Errorf("case %+v: got body %q, expiration %q and death %v; want the expiration only in x-death", test, d.Body, d.Expiration, death)
 		}
 		if d.Headers["x-first-death-reason"] != "expired" || d.RoutingKey != test.queue {
-			t.Errorf("%+v: key %q, headers %v; want the original key and the reason expired", test, d.RoutingKey, d.Headers)
+			t.Errorf("case %+v: got key %q and headers %v; want the original key and the reason 'expired'", test, d.RoutingKey, d.Headers)
 		}
 		bt.AwaitEmpty(t, b, test.queue)
 	}
@@ -182,7 +182,7 @@ func TestBehaviour23ExpiredMessagesDontCycle(t *testing.T) {
 			want = []string{fmt.Sprint("retry expired ", round), fmt.Sprint("work rejected ", round)}
 		}
 		if deaths := deathCounts(d); !slices.Equal(deaths, want) {
-			t.Errorf("round %d: deaths %v, want %v", round, deaths, want)
+			t.Errorf("round %d: the x-death entries are %v, want %v", round, deaths, want)
 		}
 		bt.Must(t, d.Reject(false))
 	}

@@ -61,7 +61,7 @@ func PrintJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// Report prints result as JSON if --json is set, and the formatted text otherwise.
+// Report prints the result as JSON if --json is set. Otherwise it prints the formatted text.
 func Report(c *cli.Context, result any, format string, args ...any) error {
 	if c.Bool("json") {
 		return PrintJSON(c.App.Writer, result)

@@ -169,7 +169,7 @@ func (r *randomTopology) rejectAll(layer int) {
 			r.note(d.Body, "in "+queue, d.RoutingKey, d.Headers)
 		}
 		r.must(r.ch.Nack(0, true, false))
-		// Both brokers publish a channel's dead letters before they handle its queue.delete.
+		// Both brokers publish a channel's dead letters before they handle that channel's queue.delete.
 		_, err := r.ch.QueueDelete(queue, false, false, false)
 		r.must(err)
 	}

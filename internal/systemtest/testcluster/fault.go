@@ -46,8 +46,8 @@ var (
 	}
 	// CutOff breaks all connections to the other brokers.
 	CutOff = cut("cut off", Broken, Broken)
-	// Unheard silently blocks traffic in both directions. Mute blocks only the broker's outgoing
-	// traffic, and Deaf only its incoming traffic.
+	// The fault Unheard silently blocks traffic in both directions. The fault Mute blocks only the
+	// broker's outgoing traffic, and the fault Deaf only its incoming traffic.
 	Unheard = cut("in a black hole", Silent, Silent)
 	Mute    = cut("mute", Silent, Passes)
 	Deaf    = cut("deaf", Passes, Silent)
@@ -82,14 +82,14 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 	}
 	for block := make([]byte, 64<<10); ; {
 		if _, err := f.Write(block); err != nil {
-			break // The disk is full. If compaction frees space, the loop below fills that too.
+			break // The disk is full. If compaction frees space, the loop below fills the freed space.
 		}
 	}
 	if err := b.pause(false); err != nil {
 		return err
 	}
 	// The broker may block publishers before its disk is completely full, and would then never fail.
-	// So force it to write.
+	// So force the broker to write.
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	go keepWriting(writing, c.Mirrors(b)[0])
@@ -124,13 +124,13 @@ func keepWriting(ctx context.Context, through *Broker) {
 			}
 		}
 		if hangUp() {
-			_ = connection.Close() // It is broken already.
+			_ = connection.Close() // The connection is already broken.
 		}
 	}
 }
 
-// cutRoom truncates the preallocated zeros of a paused broker's newest log segment. It keeps one
-// page of zeros, since the last record may end in zeros.
+// cutRoom truncates the preallocated zeros of the newest log segment. The broker's process must be
+// paused. cutRoom keeps one page of zeros, since the last record may end in zeros.
 func cutRoom(b *Broker) error {
 	segments, err := filepath.Glob(filepath.Join(b.Data, "log", "wal", "[0-9]*"))
 	if err != nil || len(segments) == 0 {
