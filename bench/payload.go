@@ -30,8 +30,8 @@ type stamp struct {
 	run      uint64
 }
 
-// newBody returns a body of size bytes with incompressible filler, to be stamped
-// before each publish.
+// newBody returns a body of the given size in bytes, filled with incompressible data. The caller
+// writes a stamp into the body before each publish.
 func newBody(size int, seed uint64) []byte {
 	body := make([]byte, size)
 	random := rand.New(rand.NewPCG(seed, uint64(size)))

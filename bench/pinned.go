@@ -20,7 +20,7 @@ import (
 type PinnedReport struct {
 	// Run reports the traffic that passed through the queue while the message was held.
 	Run benchreport.Report
-	// Bytes is the total size of that traffic's bodies.
+	// Bytes is the total size of the message bodies in that traffic.
 	Bytes int64
 	// Peak is the largest size of the data directory during the traffic. End is the size right after
 	// the traffic, and Settled is the size a while later.
@@ -56,7 +56,7 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 		if err != nil {
 			return err
 		}
-		defer conn.Close() // an error no longer affects the result
+		defer conn.Close() // An error from Close does not affect the result.
 		held, err := hold(ch, r.queueName(0))
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 	return report, errors.Join(err, fault(report.Run))
 }
 
-// pastPinned runs the traffic and samples the directory's size meanwhile.
+// pastPinned runs the traffic while the message is held, and samples the data directory's size.
 func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, report *PinnedReport) error {
 	type result struct {
 		report benchreport.Report

@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The test compares a window with a model, a set of outstanding tags. Confirms arrive in random
-// order, singly or several at once.
+// The test compares a window with a model, which is a set of outstanding tags. Confirms arrive in
+// random order, singly or several at once.
 func TestAWindowSettlesEachMessageOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		size := rapid.IntRange(1, 20).Draw(t, "size")
@@ -26,7 +26,7 @@ func TestAWindowSettlesEachMessageOnce(t *testing.T) {
 			}
 			published, confirmed := w.counts()
 			if got := published - confirmed; got != uint64(len(outstanding)) {
-				t.Fatalf("%d unconfirmed, want %d", got, len(outstanding))
+				t.Fatalf("%d messages are unconfirmed, want %d", got, len(outstanding))
 			}
 		}
 	})
@@ -45,12 +45,12 @@ func confirmSome(t *rapid.T, w *window, outstanding map[uint64]int64) {
 	}
 	err := w.confirm(tag, multiple, func(at int64) {
 		if !want[at] {
-			t.Fatalf("message sent at %d was wrongly settled by tag %d (multiple %t)", at, tag, multiple)
+			t.Fatalf("the message sent at time %d was wrongly settled by the confirm of tag %d (multiple=%t)", at, tag, multiple)
 		}
 		delete(want, at)
 	})
 	if err != nil || len(want) > 0 {
-		t.Fatalf("tag %d (multiple %t): error %v, not settled: %v, want neither", tag, multiple, err, want)
+		t.Fatalf("confirming tag %d (multiple=%t) returned %v and left the messages %v unsettled, want no error and none left", tag, multiple, err, want)
 	}
 }
 

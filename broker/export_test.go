@@ -31,7 +31,7 @@ import (
 // broker: they import brokertest, which imports broker. A test that needs no internals belongs in
 // broker/tests.
 
-// shortKeep lets relocations finish quickly.
+// shortKeep is a short value for tuning.keepRelocated, so that relocations finish quickly.
 const shortKeep = 50 * time.Millisecond
 
 func (b *Broker) Config() Config                                        { return b.config }
@@ -51,7 +51,8 @@ func (b *Broker) ReadFailed(err error)          { b.readFailed(err) }
 func (b *Broker) WhyFailed() error              { return b.life.Failure() }
 func (b *Broker) CheckpointNow()                { b.checkpointNow() }
 
-// BeforeDroppingCopy calls check before the broker drops a copy of a group. An error fails the drop.
+// BeforeDroppingCopy makes the broker call the given function before it drops a copy of a group.
+// If the function returns an error, the drop fails.
 func (b *Broker) BeforeDroppingCopy(check func() error) {
 	b.member.Copies = checkedCopies{b.member.Copies, check}
 }
@@ -76,8 +77,8 @@ func (b *Broker) Source() *management.Source {
 	return s
 }
 
-// StartingSource returns a source for the HTTP API in the state that it has before the broker serves
-// clients.
+// StartingSource returns a source for the HTTP API that behaves as if the broker did not serve
+// clients yet.
 func (b *Broker) StartingSource() *management.Source {
 	s := management.New(management.Config{Name: b.config.Name, Life: lifecycle.New(context.Background())})
 	s.Open(b.components())
@@ -148,7 +149,7 @@ func (withoutServer) OnMembers(*topology.Members) {}
 type Tuning struct {
 	Connect         cluster.Connector
 	CheckpointBytes int64  // how much the log grows between checkpoints
-	RetainBytes     uint64 // how much of the log is kept for a mirror that is away
+	RetainBytes     uint64 // how much of the log is kept for a mirror that is offline
 }
 
 // Start is like the function Start, but uses these settings. Relocations finish quickly.

@@ -33,7 +33,7 @@ func TestTypedMessages(t *testing.T) {
 	stop := consume(t, c, "orders", client.ConsumerConfig{},
 		client.Decode(client.JSON, func(_ context.Context, o order, d *client.Delivery) error {
 			if d.ContentType != "application/json" || d.Type != "order" {
-				t.Errorf("the message is %+v, want JSON of type order", d.Message)
+				t.Errorf("the message is %+v, want the content type application/json and the type \"order\"", d.Message)
 			}
 			got <- o
 			return nil

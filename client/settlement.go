@@ -31,7 +31,7 @@ type settlements struct {
 	}
 
 	// The goroutine settlements.run owns these two fields. The first is the tag up to which all tags
-	// are settled. The second holds the settled tags above that tag.
+	// are settled. The second holds the higher tags that are settled too.
 	low   uint64
 	ahead runs
 }

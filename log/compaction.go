@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxUnsaved bounds the number of side indexes that wait to be written. A side index is a file
-	// that lists the records of one sealed segment.
+	// that lists the records of one sealed (finished) segment.
 	maxUnsaved = 64
 	// pieceBytes is the number of bytes that compaction copies in one group commit. The number is small,
 	// so that the copying barely delays the appends in the same commit.
@@ -34,8 +34,9 @@ const (
 // segment.
 //
 // It always drops segments oldest first, for three reasons. First, tidwall/wal tolerates missing
-// segments at the front. Second, a discarded record never outlives the later record that discarded
-// it. Third, if a segment is missing anywhere but at the front, the log is known to be damaged.
+// segments at the start of the log. Second, a discarded record is never on disk without the later
+// record that discarded it. Third, a missing segment anywhere but at the start proves that the log
+// is damaged.
 type compactor struct {
 	log       *Log
 	wake      chan struct{} // capacity 1
@@ -45,8 +46,7 @@ type compactor struct {
 	overBound atomic.Bool   // disk usage is above its bound: the writer delays batches briefly
 	relieved  chan struct{} // capacity 1; signals that overBound has become false
 
-	// compacting is held while a segment is compacted, and while a checkpoint replaces
-	// a group's log.
+	// This mutex is held while a segment is compacted, and while a checkpoint replaces a group's log.
 	compacting sync.Mutex
 }
 
@@ -148,7 +148,7 @@ func (m *compactor) checkDueLocked() bool {
 
 // compactOldest copies the live entries of the oldest segment to the end of the log. It then drops
 // that segment and the directly following segments that have no live entries. Before it drops them,
-// it writes a record of kindFront that says where the log now begins.
+// it writes a record (of type kindFront) that says where the log now begins.
 func (m *compactor) compactOldest() error {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
@@ -202,7 +202,7 @@ func (m *compactor) deadFront() (dead []*segment, next *segment) {
 	return append(dead, segments[:n]...), segments[n]
 }
 
-// rewriteLive copies the live entries of a segment. It skips entries that are released meanwhile.
+// rewriteLive copies the live entries of a segment. It skips entries that are released while it runs.
 func (m *compactor) rewriteLive(s *segment) error {
 	side, err := m.sideIndexOf(s)
 	if err != nil {

@@ -28,7 +28,7 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 		t.Fatalf("group %d has the bounds %v…%v (ok: %v) and the floor %v, want nothing", g, first, last, ok, l.Floor(g))
 	}
 	if slices.Contains(l.Groups(), g) {
-		t.Fatalf("the groups %v include the forgotten one", l.Groups())
+		t.Fatalf("the list of groups %v includes the forgotten group", l.Groups())
 	}
 	if _, _, err := l.OpenCheckpoint(g); !errors.Is(err, ErrNoCheckpoint) {
 		t.Fatalf("OpenCheckpoint returned %v, want ErrNoCheckpoint", err)
@@ -43,8 +43,8 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 }
 
 // old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a commit index, and
-// entries that a conflicting append has discarded. Normal and refilled entries lie on both sides of
-// the checkpoint.
+// entries that a conflicting append has discarded. Entries from Append and entries from Refill lie
+// on both sides of the checkpoint.
 func old(t testing.TB, l *Log) {
 	t.Helper()
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 4, 300), HardState: &HardState{Term: 2, Vote: 7, Commit: 2}})
@@ -68,8 +68,8 @@ func wantOld(t testing.TB, l *Log) {
 	}
 }
 
-// again calls the function "check" now, after reopening the log, and after compaction has dropped
-// all old segments.
+// again calls the callback in three situations: now, after reopening the log, and after compaction
+// has dropped all old segments.
 func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 	t.Helper()
 	for range 3 {
@@ -131,7 +131,8 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 	}
 }
 
-// The old records have the same indexes and terms as the new ones, or higher indexes.
+// The records from before Forget have the same indexes and terms as the new records, or have higher
+// indexes.
 func TestAGroupCanBeReusedAfterForget(t *testing.T) {
 	for name, c := range map[string]struct {
 		begin func(*testing.T, *Log)
@@ -316,7 +317,7 @@ func TestASecondForgetDiscardsTheNewCheckpoint(t *testing.T) {
 	}
 }
 
-// A commit index is deferred to the next batch, which may belong to another group.
+// The write of a commit index is deferred to the next batch, which may belong to another group.
 func TestADeferredCommitIsNotWrittenAfterForget(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 9, 30), HardState: &HardState{Term: 1, Vote: 2, Commit: 1}})
@@ -540,7 +541,7 @@ func (p *player) forget() {
 	}
 	_, _, there := p.log.Bounds(id)
 	p.locked(func() {
-		if !there { // Any error came from removing an old checkpoint.
+		if !there { // If Forget returned an error, only the removal of an old checkpoint failed.
 			p.done.apply(p.pending[0])
 		} else if err == nil {
 			p.t.Errorf("group %d still exists after Forget", id)

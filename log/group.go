@@ -9,31 +9,31 @@ import (
 // group is the index of one group's entries. Log.mu guards it, except for the fields
 // that belong to the writer.
 //
-// Invariant: group.places has every index in (floor.Index, last]. The floor is the position
-// of the group's checkpoint. Below the floor, only entries whose bodies are still needed remain.
+// Invariant: group.places has every index in (floor.Index, last]. The floor is the term and index
+// of the group's checkpoint. Below the floor, an entry remains only if its body is still needed.
 type group struct {
 	id     entry.GroupID
-	known  bool // the log has data of the group; after Forget, a hard state alone does not count
+	known  bool // the log has data of the group; after Forget, a hard state alone does not set this
 	floor  entry.Position
 	last   uint64 // index of the last entry; >= floor.Index
 	terms  []termRun
 	places index
 
-	// The index "refilled" holds the entries that Refill wrote for a future checkpoint. Invariant:
-	// all of them lie above the floor.
+	// This index holds the entries that Refill wrote for a future checkpoint. Invariant: all of them
+	// lie above the floor.
 	refilled index
 
 	hard        HardState
 	hasHard     bool
 	hardSegment uint32 // id of the segment with the newest hard state record, 0 for none
 
-	// This list holds the replacements made by checkpoints, oldest first. Each replacement stays for as
-	// long as a record that it covers may be on disk; the replacement made by Forget stays forever.
-	// Invariant: both replacement.from and replacement.before increase along the list.
+	// This list holds the replacements made by checkpoints, oldest first (see type replacement). Each
+	// replacement is kept while a record that it covers may be on disk. The replacement made by Forget
+	// is kept forever. Invariant: both replacement.from and replacement.before increase along the list.
 	replaced []replacement
 
-	// The writer owns these fields. They correspond to last, hard and hasHard, but also include records
-	// that are staged for writing and not yet visible to readers.
+	// The writer owns these fields. They correspond to group.last, group.hard and group.hasHard, but
+	// also include records that are staged for writing and not yet visible to readers.
 	writeLast   uint64
 	writeHard   HardState
 	writeHas    bool
@@ -44,11 +44,12 @@ type group struct {
 // run.
 type termRun struct{ first, term uint64 }
 
-// replacement says that a record no longer belongs to the group if the record's sequence number is
-// below replacement.before and its index is at least replacement.from. A checkpoint that replaces a
-// group's log stores the replacement in its file, so that one rename applies both the checkpoint and
-// the replacement. If replacement.from is 0, the group was forgotten. In that case, the replacement
-// also covers refill records and the commit index of hard states.
+// replacement marks old records on disk as no longer part of the group. It covers each record whose
+// sequence number is below replacement.before and whose index is at least replacement.from.
+//
+// A checkpoint that replaces a group's log stores the replacement in the checkpoint file, so that
+// one rename applies both. If replacement.from is 0, Forget removed the group. In that case, the
+// replacement also covers the records that Refill wrote, and the commit index of hard states.
 type replacement struct{ from, before uint64 }
 
 // isReplaced reports whether a replacement covers the record that has the given sequence number and
@@ -70,7 +71,7 @@ func newGroup(id entry.GroupID) *group {
 func (g *group) committed() uint64 { return max(g.hard.Commit, g.floor.Index) }
 
 // setTerm records an entry's term. Terms never decrease as the index grows (Raft, section 5.3). But
-// during Open, entries that compaction copied may arrive out of order.
+// during Open, setTerm may be called out of order for entries that compaction has copied.
 func (g *group) setTerm(i, term uint64) {
 	n := len(g.terms)
 	if n > 0 && i > g.terms[n-1].first {
@@ -91,8 +92,7 @@ func (g *group) setTerm(i, term uint64) {
 	}
 }
 
-// term returns the term of the entry at i, which lies between the floor and the last
-// entry.
+// term returns the term of entry i. The index i must lie between the floor and the last entry.
 func (g *group) term(i uint64) (uint64, bool) {
 	if i == g.floor.Index {
 		return g.floor.Term, true

@@ -71,7 +71,7 @@ func TestTheIncarnationStaysWithTheDirectory(t *testing.T) {
 	l := mustOpen(t, dir, Options{})
 	id := l.Incarnation()
 	if id == 0 {
-		t.Fatal("the incarnation is 0")
+		t.Fatal("the incarnation is 0, want a non-zero id")
 	}
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{})
@@ -160,7 +160,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 			mustCheckpoint(t, l, 1, 1, i, "")
 		}
 		s := l.Stats()
-		// Entries above the floor are live, up to 1,100 of them here.
+		// Entries above the floor (the last checkpoint's index) are live. This test has up to 1,100.
 		largest, live = max(largest, s.DiskBytes), max(live, s.LiveBytes)
 	}
 	// The compactor runs concurrently, and may lag by a batch and a segment.
@@ -197,7 +197,7 @@ func TestReleaseExceptKeepsEntriesAboveTheFloor(t *testing.T) {
 	for i := uint64(1); i <= 300; i++ {
 		_, err := l.Read(1, i, nil)
 		if gone := i <= 250 && i%10 != 0; gone != errors.Is(err, ErrNotFound) {
-			t.Fatalf("reading entry %d returned the error %v; ErrNotFound expected: %v", i, err, gone)
+			t.Fatalf("reading entry %d returned the error %v; want errors.Is(err, ErrNotFound) = %v", i, err, gone)
 		}
 	}
 	l.Release(1, 260, 999)
@@ -272,7 +272,7 @@ func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	if l.Stats().RewrittenBytes == 0 && l.Stats().Segments > 100 {
-		t.Fatal("nothing was compacted")
+		t.Fatal("the log has over 100 segments and rewrote no bytes, want compaction")
 	}
 }
 

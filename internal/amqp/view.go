@@ -2,10 +2,10 @@ package amqp
 
 import "encoding/binary"
 
-// A view holds the arguments of an AMQP method on the publish or deliver path. It is parsed without
-// allocating, because its byte slices alias the frame's payload. A view's Parse takes the arguments
-// that CutMethod returns, and any error from Parse is an *Error. BasicAck, BasicNack and BasicReject
-// have no strings, so they need no views.
+// A view holds the arguments of an AMQP method on the publish or deliver path. Parsing a view does
+// not allocate, because its byte slices alias the frame's payload. A view's Parse method takes the
+// arguments that CutMethod returns, and any error from Parse is an *Error. BasicAck, BasicNack and
+// BasicReject have no strings, so they need no views.
 
 // PublishView is a view of basic.publish.
 type PublishView struct {

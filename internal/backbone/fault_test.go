@@ -20,11 +20,11 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 	b2.awaitCount(t, "down", "b1", 1)
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
-	t.Logf("down after %v", took)
+	t.Logf("the peer was reported down after %v", took)
 	if took > 500*time.Millisecond {
 		t.Errorf("the peer was reported down after %v, want at most 500ms", took)
 	}
-	// b3 still hears both ends, but relays nothing.
+	// b3 still receives from b1 and b2, but relays nothing between them.
 	if err := b1.b.SendLink(Gateway, []string{"b3"}, []byte("still here")); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	w.between("b1", "b2", wirePasses)
 	b1.awaitCount(t, "up", "b2", 2)
 	b2.awaitCount(t, "up", "b1", 2)
-	t.Logf("up again after %v", time.Since(healed))
+	t.Logf("the peer was up again after %v", time.Since(healed))
 	c.awaitMesh()
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("again")); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 	b2.awaitCount(t, "down", "b1", 1)
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
-	t.Logf("down after %v", took)
+	t.Logf("the peer was reported down after %v", took)
 	if took > 1600*time.Millisecond {
 		t.Errorf("the peer was reported down after %v, want at most 1.6s", took)
 	}

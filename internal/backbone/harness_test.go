@@ -308,7 +308,7 @@ func (c *cluster) awaitMesh() {
 	}
 }
 
-// awaitOpen waits until a link takes messages.
+// awaitOpen waits until a link accepts messages.
 func (r *recorder) awaitOpen(t testing.TB, class Class, to string) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
@@ -335,8 +335,8 @@ func (c *cluster) stop(name string) {
 type linkStatus struct {
 	Open bool
 	// Waiting is the part of the window in use: the bytes that the peer has not consumed, plus 64 for
-	// each message. InTransit is the bytes written that have not arrived. Queued is the number of
-	// frames not yet written.
+	// each message. InTransit is the number of bytes that were written but have not arrived. Queued is
+	// the number of frames not yet written.
 	Waiting, InTransit int64
 	Queued             int
 }

@@ -16,13 +16,14 @@ func UnknownRate() Rate { return Rate(math.NaN()) }
 // Known reports whether the rate was measured.
 func (r Rate) Known() bool { return !math.IsNaN(float64(r)) }
 
-// IsZero makes the JSON option omitzero leave out an unknown rate, and keep a rate of 0.
+// IsZero reports whether the rate is unknown. The JSON option omitzero therefore leaves out an
+// unknown rate, but keeps a rate of 0.
 func (r Rate) IsZero() bool { return !r.Known() }
 
 // Details is RabbitMQ's "…_details" object.
 type Details struct {
 	Rate Rate `json:"rate,omitzero"`
-	// The history, newest first, is included only on request.
+	// The history fields below are included only on request. The newest sample comes first.
 	Samples     []Sample `json:"samples,omitempty"`
 	Average     *float64 `json:"avg,omitempty"`
 	AverageRate *float64 `json:"avg_rate,omitempty"`
@@ -31,11 +32,11 @@ type Details struct {
 // Sample is a value at a point in time.
 type Sample struct {
 	Value uint64 `json:"sample"`
-	Time  int64  `json:"timestamp"` // ms of the Unix epoch
+	Time  int64  `json:"timestamp"` // milliseconds since the Unix epoch
 }
 
-// Add adds another broker's rate and samples. To each sample it adds the other broker's latest value
-// at or before that sample's time, because the other broker may not have taken the newest sample yet.
+// Add adds another broker's rate and samples to d. The other broker may not have taken the newest
+// sample yet, so each sample of d grows by the other broker's latest value at or before its time.
 func (d *Details) Add(other *Details) {
 	d.Rate += other.Rate
 	theirs := other.Samples

@@ -18,8 +18,7 @@ func sampleMembers(cluster uint64) *Members {
 	}
 }
 
-// The helper "altered" calls "change" on the next version of m, and returns an op that stores the
-// result.
+// altered applies the callback to the next version of m, and returns an op that stores the result.
 func altered(m *Members, change func(*Members)) []byte {
 	next := m.NextVersion()
 	change(next)
@@ -66,7 +65,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 	} {
 		before := d.state.Members()
 		if got := d.do(c.ops(before)).Code; got != c.want {
-			t.Errorf("%s: %v, want %v", c.what, got, c.want)
+			t.Errorf("%s: the result is %v, want %v", c.what, got, c.want)
 		}
 		if changed := d.state.Members() != before; changed != (c.want == OK) {
 			t.Errorf("%s: members changed = %t, want them changed if and only if the result is OK", c.what, changed)
@@ -102,7 +101,7 @@ func TestInconsistentMembersAreInvalid(t *testing.T) {
 		d, m := newDriver(t), sampleMembers(7)
 		spoil(m)
 		if got := d.do(AppendPutMembers(nil, m)).Code; got != Invalid || d.state.Members() != nil {
-			t.Errorf("%s: %v, want Invalid and no members", what, got)
+			t.Errorf("%s: the result is %v, want Invalid and no stored member list", what, got)
 		}
 	}
 	// A removed broker's name may be reused with a new number.

@@ -28,8 +28,8 @@ func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
-// exchangeViewer returns a function that builds an exchange's view with the counters of all
-// brokers. The request may be for one exchange or for a list.
+// exchangeViewer returns a function that builds an exchange's view, including the counters of all
+// brokers. The HTTP request may be for one exchange or for a list.
 func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*httpapi.Exchange) httpapi.Exchange {
 	if ownOnly(r) {
 		return s.exchangeView

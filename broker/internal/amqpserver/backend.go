@@ -17,8 +17,8 @@ type Metadata interface {
 	// connects from loopback. The error's text is for the log, not for the client. The error wraps
 	// base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
-	// View runs f with the topology under a read lock. f must neither block nor keep
-	// what it reads, except *topology.Queue and *topology.Exchange records, which are
+	// View runs f with the topology under a read lock. The function f must not block. It must not keep
+	// anything that it reads, except *topology.Queue and *topology.Exchange records, which are
 	// immutable.
 	View(f func(*topology.State))
 	// Version returns a number that changes with every change of the topology. A computed route
@@ -30,21 +30,21 @@ type Metadata interface {
 	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
 	// may write. See topology.FormatLevel.
 	FormatLevel() uint64
-	// Change proposes ops, which the topology.Append… functions build. It returns their results once
-	// this broker has applied the ops.
+	// Change proposes ops that were built with the topology.Append… functions. It returns their results
+	// once this broker has applied the ops.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
 	// retried later.
 	DeleteOwned(ctx context.Context, owner string) error
-	// Add is like Change, for ops that create an object. It returns an *amqp.Error 406 if there is no
-	// room for the object.
+	// Add is like Change, for ops that create an object. It returns an *amqp.Error with code 406 if
+	// there is no room for the object.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	// DeclareQueue creates the queue in a group and registers it. The backend chooses
-	// ID, Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
-	// created=false, and the caller compares it with the requested queue.
+	// DeclareQueue creates the queue in a group and registers it. The backend fills in the fields ID,
+	// Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
+	// false. The caller then compares the existing queue with the requested one.
 	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
-	// DeleteQueue deletes q and returns how many messages it held. The error is an
-	// *amqp.Error 406 when ifUnused or ifEmpty forbids the deletion.
+	// DeleteQueue deletes q and returns how many messages it held. It returns an *amqp.Error with code
+	// 406 if ifUnused or ifEmpty forbids the deletion.
 	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
 	// PurgeQueue deletes the ready messages of q and returns their number.
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
@@ -61,35 +61,36 @@ type Metadata interface {
 // once and are safe from any goroutine; calls from one goroutine take effect in order. Callbacks
 // run on the group's goroutine and must not block.
 type Group interface {
-	// Submit hands over ops. The messages in Submission.Settlements stop counting toward the prefetch
-	// at once, before the ops are committed.
+	// Submit submits ops to the group. The messages in Submission.Settlements immediately stop counting
+	// toward the prefetch limit, before the ops are committed.
 	Submit(*gateway.Submission)
 	// Attach adds a consumer. The callback runs before the consumer's first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
-	// Detach removes a consumer. No delivery arrives after done is called.
+	// Detach removes a consumer. No delivery arrives after the callback has been called.
 	Detach(id queue.ConsumerID, done func())
 	// Leave is like Detach, for a consumer that follows its queue to another group.
 	Leave(id queue.ConsumerID, done func())
-	// Precedence returns a consumer's rank, so that it can keep that rank in another group: see
-	// queue.Consumer.
+	// Precedence returns a consumer's rank, so that the consumer can keep that rank in another group:
+	// see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
 	// consumer, the last argument lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
 	// Limit sets a channel's shared prefetch (basic.qos with global=true).
 	Limit(channel queue.ChannelID, prefetch uint32)
-	// Get takes one message for basic.get. GetReply.Written, if set, has to be called
-	// when the message is written to the socket.
+	// Get takes one message for basic.get. If the reply's callback GetReply.Written is set, the caller
+	// must call it when the message has been written to the socket.
 	Get(q entry.QueueID, channel queue.ChannelID, noAck bool, done func(gateway.GetReply))
 	// DeadLetter hands over messages that the channel rejected. The caller must not also submit an op
-	// that settles them. The callback runs when they are dead-lettered, or when the broker stops.
+	// that settles them. The callback runs when the messages are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
 	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
 	// runs when the requeue is applied.
 	CloseChannel(channel queue.ChannelID, done func())
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
-	// During a long pause the leader may give the message to another consumer. The last two arguments
-	// are the pause detector's epoch when the delivery arrived, and its current epoch; see stale.go.
+	// During a long pause the leader may give the message to another consumer. Each pause starts a new
+	// epoch. The last two arguments are the epoch in which the delivery arrived, and the current epoch;
+	// see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 

@@ -15,7 +15,8 @@ func newSender(shared *sharedWindow) *sender {
 	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
 }
 
-// submit waits for room in the window; try does not wait. complete ends a submission.
+// submit waits for room in the window. The method try does not wait, and the method complete ends
+// a submission.
 func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
 func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
 
@@ -33,7 +34,7 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 	some, other := newSender(shared), newSender(shared)
 	some.submit(maxSharedBytes - 1)
 	if !other.try(2) {
-		t.Error("a connection with nothing in flight had to wait, want it admitted")
+		t.Error("a connection with nothing in flight had to wait, want its submission admitted")
 	}
 	if other.try(1) {
 		t.Error("a submission was admitted although the shared window is full")
@@ -87,8 +88,8 @@ func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 	})
 }
 
-// A submission that stops waiting must leave the list of waiters. Otherwise it would get the next
-// wakeup, and the other waiters would never wake.
+// A submission that stops waiting must leave the list of waiters. Otherwise that submission would
+// get the next wakeup, and the other waiters would never wake.
 func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
@@ -109,10 +110,10 @@ func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 			select {
 			case got := <-submitted:
 				if got != want {
-					t.Errorf("sender %s proceeded, want sender %s", got, want)
+					t.Errorf("the sender named '%s' proceeded, want the sender named '%s'", got, want)
 				}
 			default:
-				t.Errorf("sender %s is still waiting, want it to proceed", want)
+				t.Errorf("the sender named '%s' is still waiting, want it to proceed", want)
 			}
 		}
 		completed.complete(1)

@@ -18,7 +18,7 @@ func newOutbox() *outbox {
 	return o
 }
 
-// shown formats a batch: "d" and the message id for a delivery, the method name for a method.
+// shown formats a batch. A delivery appears as "d" plus its message id, and a method as its name.
 func shown(t *testing.T, b outgoing) string {
 	t.Helper()
 	var out []string
@@ -88,7 +88,7 @@ func TestOutboxPutsConfirmsBehindReturns(t *testing.T) {
 	}
 }
 
-func TestOutboxHeartbeatOnlyWhenIdle(t *testing.T) {
+func TestOutboxSendsHeartbeatsOnlyWhenIdle(t *testing.T) {
 	o := newOutbox()
 	o.sendHeartbeat()
 	o.sendHeartbeat()
@@ -108,7 +108,7 @@ func TestOutboxDrainsBeforeEnding(t *testing.T) {
 		t.Errorf("take returned %q, %v; want connection.close-ok, true", got, ok)
 	}
 	if _, ok := o.take(b); ok {
-		t.Error("take returned another batch after end")
+		t.Error("take returned another batch after the outbox was ended, want none")
 	}
 }
 

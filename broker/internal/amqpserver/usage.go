@@ -52,7 +52,8 @@ func (s *Server) use(of topology.LimitOf) topology.Use {
 	return topology.Use{Connections: here.Connections + elsewhere.Connections, Channels: here.Channels + elsewhere.Channels}
 }
 
-// changeUse adjusts the counts of the connection's vhost and user, unless check returns an error.
+// changeUse adjusts the counts of the connection's vhost and user, unless the callback returns an
+// error.
 func (c *connection) changeUse(connections, channels int, check func(limited) *amqp.Error) *amqp.Error {
 	if c.isInProcess() {
 		return nil
@@ -87,8 +88,8 @@ func (c *connection) countConnection() *amqp.Error {
 // uncountConnection undoes countConnection.
 func (c *connection) uncountConnection() { c.changeUse(-1, 0, noLimit) }
 
-// uncount stops counting an open connection toward the limits of the broker, its vhost and its
-// user. Later calls do nothing.
+// uncount stops counting an open connection toward the limits of the broker and of the
+// connection's vhost and user. Later calls do nothing.
 func (c *connection) uncount() {
 	if !c.uncounted {
 		c.uncounted = true

@@ -22,8 +22,8 @@ import (
 // these queues, so a backup does not count them among the queues that it leaves out.
 const replyQueues = "amq.rabbitmq.reply-to."
 
-// Backup writes a backup of the selection to w while the cluster keeps running. An error that
-// occurs after writing has begun is also written to w, and marks the backup as invalid.
+// Backup writes a backup of the selection to w while the cluster keeps running. If an error occurs
+// after writing has begun, Backup also writes the error to w, which marks the backup as invalid.
 //
 // Errors: httpapi.ErrNotFound, httpapi.ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
@@ -133,7 +133,8 @@ func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, sele
 	return backlogs, nil
 }
 
-// capture captures groups concurrently. On an error it still returns the successful captures.
+// capture captures the groups' backlogs concurrently. On an error it still returns the backlogs
+// that were captured.
 func (s *Store) capture(ctx context.Context, groups []entry.GroupID, selected topology.Selection) ([]bodies.Backlog, error) {
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup

@@ -36,7 +36,8 @@ func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
 	}
 }
 
-// b2 runs release 0.2.0 with --cluster b2=0.0.0.0:6222, and has just become the topology's leader.
+// In this scenario, b2 runs release 0.2.0 with --cluster b2=0.0.0.0:6222, and has just become the
+// topology's leader.
 func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 	config := LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2"}}
 	m := foundingMembers(config, 0).NextVersion()

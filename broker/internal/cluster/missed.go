@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A broker "misses" another broker if it can't reach that broker, and it reports this to the
-// remaining brokers. A leader with a cut link thus learns that the other end is alive, and transfers
-// leadership to a broker that reaches both ends.
+// A broker "misses" another broker if it can't reach that broker. It reports each missed broker to
+// the remaining brokers. If the link between a leader and another broker is cut, the leader thus
+// learns that the other broker is alive, and transfers leadership to a broker that reaches both.
 //
 // "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
 // A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
@@ -24,10 +24,10 @@ const (
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// meetTime is how long a newly started broker may take to connect to all other brokers, which retry
+	// meetTime is how long a newly started broker may take to connect to all other brokers. They retry
 	// about once a second. During this time, a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
-	// missedLifetime is how long a report stays valid. Brokers repeat reports with each beat.
+	// missedLifetime is how long a report stays valid. Brokers repeat reports with each heartbeat.
 	missedLifetime = 10 * elect.BeatInterval
 	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
@@ -43,8 +43,8 @@ type cutLink struct{ by, name string }
 
 // missed holds the brokers' reports of cut links.
 type missed struct {
-	// The first field is the time of the last Tick. The second is the time since which this process
-	// has run without a pause.
+	// The first field is the time of the last Tick. The second is the time when this process began to
+	// run without a pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
 
@@ -63,7 +63,7 @@ type heardOf struct {
 	directly bool
 }
 
-// tellMissed records which brokers this one misses, and reports them to the others.
+// tellMissed records which brokers this broker misses, and reports them to the other brokers.
 func (c *Cluster) tellMissed(now time.Time) {
 	m := &c.missed
 	if m.ticked.IsZero() {
@@ -115,7 +115,7 @@ func (c *Cluster) isEstablished(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
-	peer := c.peers.get(name) // Check the state too: just after a local pause, no broker counts as missed.
+	peer := c.peers.get(name) // Check peer.state too: just after this process was paused, no broker counts as missed.
 	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
 }
 
@@ -161,7 +161,7 @@ func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 }
 
 // countMissed drops expired reports and counts the rest. If A misses B and B is alive, A counts as
-// missed too, even before B reports it.
+// missed too, even before B reports that it misses A.
 // REQUIRES: missed.mu held.
 func (c *Cluster) countMissed(now time.Time) {
 	m := &c.missed
@@ -203,7 +203,8 @@ func (c *Cluster) Missed() map[string]int {
 	return c.missed.mu.counts
 }
 
-// Lives reports whether another broker is alive: it is reachable, or other brokers relay its reports.
+// Lives reports whether the named broker is alive: either this broker reaches it, or other brokers
+// relay its reports.
 func (c *Cluster) Lives(name string) bool {
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()

@@ -17,7 +17,7 @@ func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	}
 	expect(1, 0, 1, Unknown)
 	o.refuse(mine, []entry.Range{{First: 2, Last: 3}}, 1)
-	expect(2, 0, 1, Unknown) // Unknown until all claims are answered.
+	expect(2, 0, 1, Unknown) // Ownership is unknown until the leader has answered all claims.
 	o.finish(1)
 	expect(1, 0, 1, Owned)
 	expect(2, 0, 1, Reassigned)
@@ -35,10 +35,11 @@ func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	}
 }
 
-// Regression test: the leader refused a claim to a message, but a second pause interrupted that
-// resume. Before the second pause, the leader had delivered the message to the same consumer again.
-// The Client treated the new delivery as reassigned, so no consumer ever got the message.
-func TestRefusalFromUnfinishedGreetingSparesLaterDeliveries(t *testing.T) {
+// Regression test. After a pause, the Client resumed its session and claimed an unacked message. The
+// leader refused the claim, and delivered the message to the same consumer again. A second pause
+// then interrupted the unfinished resume. The Client treated the new delivery as reassigned, so no
+// consumer ever got the message.
+func TestRefusalFromUnfinishedResumeDoesNotAffectLaterDeliveries(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}
 	o.refuse(mine, []entry.Range{{First: 1, Last: 2}}, 1)

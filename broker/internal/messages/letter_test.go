@@ -27,7 +27,7 @@ func TestAMessageThatIsMovedAgainIsEnqueuedOnce(t *testing.T) {
 			apply(l.append(nil, from))
 		}
 	}
-	l.id = 3<<54 + 1 // An id from another priority.
+	l.id = 3<<54 + 1 // This id belongs to a message with another priority.
 	apply(l.append(nil, from))
 	if info, _ := m.Queue(l.to.ID); info.Messages != 5*sequences+1 {
 		t.Errorf("the target queue has %d messages, want %d", info.Messages, 5*sequences+1)

@@ -16,10 +16,11 @@ import (
 // rebalancedTimeout is the timeout for recording in the topology that a group is rebalanced.
 const rebalancedTimeout = time.Second
 
-// alignInterval is how often the topology's leader checks whether the recorded members are current.
+// alignInterval is how often the topology's leader checks whether the recorded member list is up to
+// date.
 const alignInterval = time.Second
 
-// Members returns the cluster's members, or nil before format level 1.
+// Members returns the cluster's member list, or nil while the format level is below 1.
 func (m *Store) Members() (members *topology.Members) {
 	m.View(func(s *topology.State) { members = s.Members() })
 	return members
@@ -28,9 +29,9 @@ func (m *Store) Members() (members *topology.Members) {
 // ErrNoMembers is returned below format level 1, where the topology has no member list.
 var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
 
-// ChangeMembers replaces the members with the result of its function argument. After a concurrent
-// update it calls the function again. If the function returns nil members or an error, ChangeMembers
-// changes nothing and returns the function's error.
+// ChangeMembers replaces the member list with the result of the callback. If the list was updated
+// concurrently, ChangeMembers calls the callback again. If the callback returns a nil list or an
+// error, ChangeMembers changes nothing and returns the callback's error.
 func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
 	for {
 		known := m.Members()
@@ -51,12 +52,12 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 		if len(results) == 1 && results[0].Code == topology.OK {
 			return nil
 		}
-		// Another update won, or the result was lost. Retry with the current members.
+		// Another update was applied first, or the result was lost. Retry with the current member list.
 	}
 }
 
-// Rebalanced records that a queue group led by this broker has reached its new placement. The last
-// argument holds the numbers of the brokers in that placement.
+// Rebalanced records that a queue group, which this broker leads, now has its copies on the brokers
+// assigned to it. The last argument holds the numbers of those brokers.
 func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
@@ -86,8 +87,8 @@ func (r *replica) noteMembers() {
 	}
 }
 
-// alignMembers proposes the next update of the members, or the next rebalancing step, if this broker
-// leads the topology.
+// alignMembers proposes the next update of the member list, or the next rebalancing step, if this
+// broker leads the topology.
 func (r *replica) alignMembers() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() < 1 || r.proposing.Load() {
 		return

@@ -8,14 +8,14 @@
 //
 // # Neighbours
 //
-//	raftgroup   Loop appends to the log: it batches submissions into entries, and passes the
-//	            committed entries to its StateMachine, which is the Group
+//	raftgroup   Loop appends to the log. It batches submissions into entries, and passes the
+//	            committed entries to its StateMachine, which is the Group.
 //	gateway     Server receives the requests of all brokers' gateways, and passes them to
-//	            its Handler, which is the Group
-//	queue       Machine is the replicated state; Dispatcher decides, on the leader, which
-//	            consumer gets the next message
-//	deadletter  Worker publishes dead messages to their dead-letter exchange
-//	bodies      reads the entries of the group's log for deliveries
+//	            its Handler, which is the Group.
+//	queue       Machine is the replicated state. Dispatcher decides, on the leader, which
+//	            consumer gets the next message.
+//	deadletter  Worker publishes dead messages to their dead-letter exchange.
+//	bodies      The package reads the entries of the group's log for deliveries.
 //
 // # Files
 //
@@ -24,10 +24,10 @@
 //	a gateway's request is served: basic.get, purge, count   requests.go
 //	a consumer is attached or detached                       consumers.go
 //	a channel is closed                                      close_channel.go
-//	an ack, or a nack with requeue                           settle.go
+//	a delivery is acked, or nacked with requeue              settle.go
 //	a rejected, expired or surplus message is dead-lettered  dead_letter.go
-//	a gateway's link breaks, and it resumes                  resume.go
-//	a new leader learns the earlier sessions                 session_log.go
+//	a gateway resumes its session after a broken link        resume.go
+//	a new leader finds out which sessions existed before     session_log.go
 //	a queue is deleted by a client                           deletion.go
 //	a queue is deleted because it is unused (x-expires)      queue_ttl.go
 //	a policy changes a queue's settings                      policies.go
@@ -39,11 +39,11 @@
 // client is connected to:
 //
 //  1. The next leader creates an empty Dispatcher (Lead) and delivers nothing yet.
-//  2. Each gateway opens a session with the leader, and reports its channels, their consumers, and
-//     the messages that are still unacked (gateway.Server). The Group attaches the consumers and
-//     restores their unacked messages.
-//  3. The log says which gateways may hold messages. A gateway that doesn't report in time is
-//     considered gone. The messages that it may have held are marked as redelivered
+//  2. Each gateway opens a session with the leader (see gateway.Server). The gateway reports its
+//     channels, their consumers, and the messages that are still unacked. The Group attaches the
+//     consumers and restores their unacked messages.
+//  3. The log says which gateways may hold unacked messages. A gateway that doesn't report in time
+//     is considered gone. The messages that this gateway may have held are marked as redelivered
 //     (PrepareDispatch).
-//  4. The leader dispatches.
+//  4. The leader begins to deliver messages.
 package queuegroup

@@ -16,8 +16,8 @@ import (
 // This file is a group's part in relocating a queue between groups: see package relocation.
 // The carrier is the consumer that takes the queue's messages to its new group.
 
-// serveAdopt replies with the ops that let another group take over queues, and lists the queues
-// that no longer exist.
+// serveAdopt replies with the ops that let another group take over the requested queues. The reply
+// also lists the requested queues that no longer exist.
 func (g *Group) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
 	ops := raftgroup.TakeOps()
 	var missing []entry.QueueID
@@ -46,8 +46,8 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 	return left
 }
 
-// isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
-// a result of true means at least that the queue was about to be relocated.
+// isElsewhere reports whether the queue belongs to another group. This broker's topology may be out
+// of date. Even then, true means that a relocation of the queue was at least about to begin.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -63,9 +63,9 @@ func (g *Group) isLeaving(c *consumer) bool {
 }
 
 // attachOrFollow is like attachOrResume, with one exception. The carrier has exclusive use of the
-// queue. That may block a consumer whose broker or connection has not followed the queue to its new
-// group yet. If nothing but the carrier blocks the consumer, attachOrFollow accepts the consumer but
-// marks it as expelled (see expel).
+// queue. So the carrier may block a consumer whose broker or connection has not yet followed the
+// queue to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the
+// consumer but marks it as expelled: it gets no deliveries (see expel).
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
@@ -91,8 +91,8 @@ func (g *Group) hasCarrier(q entry.QueueID) bool {
 	return false
 }
 
-// expel stops deliveries to all of a queue's consumers except the carrier. The connections of these
-// consumers detach them later.
+// expel stops deliveries to all of a queue's consumers except the carrier. Each of these consumers
+// is detached later by its connection.
 func (g *Group) expel(q entry.QueueID) {
 	g.departing[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
@@ -103,7 +103,8 @@ func (g *Group) expel(q entry.QueueID) {
 	}
 }
 
-// expelled counts a queue's expelled consumers that have not yet been detached by their connections.
+// expelled returns the number of consumers of a queue that expel has stopped and that their
+// connections have not detached yet.
 func (g *Group) expelled(q entry.QueueID) (n int) {
 	if _, departing := g.departing[q]; departing {
 		for _, c := range g.consumers.byID {

@@ -39,10 +39,10 @@ type Snapshotter interface {
 	// Snapshot returns a function that writes the current state. Another goroutine calls that
 	// function while further entries are applied.
 	Snapshot() func(io.Writer) error
-	// Restore reads the state at a position. It runs outside the loop. The loop then calls the
-	// returned function to replace the state machine's state.
+	// Restore reads the state that was saved at the given log position. It runs outside the loop. The
+	// loop then calls the returned function to replace the state machine's state.
 	Restore(at entry.Position, r io.Reader) (adopt func(), err error)
-	// Installed is called once the adopted checkpoint is stored in the log.
+	// Installed is called once the checkpoint that Restore read is stored in the log.
 	Installed()
 }
 
@@ -59,12 +59,12 @@ type CheckpointConfig struct {
 }
 
 // Checkpointer writes a durable group's checkpoints, and installs checkpoints that another
-// broker sends (raft's InstallSnapshot). Its methods are called on the group's loop, unless
-// they say otherwise.
+// broker sends (raft's InstallSnapshot). Its methods are called on the group's loop, unless a
+// method's comment says otherwise.
 type Checkpointer struct {
 	config CheckpointConfig
 	state  Snapshotter
-	// committed is set by OnCommitted. It is nil for a single broker.
+	// This callback is set by OnCommitted. It is nil for a single broker.
 	committed func(size int)
 
 	applied   entry.Position
@@ -87,8 +87,8 @@ func NewCheckpointer(c CheckpointConfig) *Checkpointer {
 	return &Checkpointer{config: c, applied: c.Last, last: c.Last}
 }
 
-// SetState sets the state machine that is checkpointed. It is separate from NewCheckpointer because
-// a state machine is created with its checkpointer. Call it before the loop runs.
+// SetState sets the state machine that is checkpointed. NewCheckpointer can't do that, because the
+// checkpointer must exist before the state machine is created. Call SetState before the loop runs.
 func (k *Checkpointer) SetState(s Snapshotter) { k.state = s }
 
 // OnCommitted registers f, which receives the size of each entry applied while this broker leads.
@@ -116,8 +116,8 @@ func (k *Checkpointer) EntryApplied(term, index uint64, size int) {
 	}
 }
 
-// Request schedules a checkpoint if anything was applied since the last one. It is called when the
-// disk is filling up, because a checkpoint lets the log free space.
+// Request schedules a checkpoint if anything was applied since the last checkpoint. Request is
+// called when the disk is filling up, because a checkpoint lets the log free space.
 func (k *Checkpointer) Request() { k.requested = true }
 
 // AfterRound captures a checkpoint when one is due. It delays writing the checkpoint while a mirror
@@ -197,15 +197,15 @@ func (k *Checkpointer) writing() bool {
 	return k.written != nil && !base.IsClosed(k.written)
 }
 
-// Wait waits until no checkpoint is being written. Called after the loop has ended.
+// Wait waits until no checkpoint is being written. It is called after the loop has ended.
 func (k *Checkpointer) Wait() {
 	if k.written != nil {
 		<-k.written
 	}
 }
 
-// WriteLast writes a final checkpoint if entries were applied since the last one. Called after the
-// loop has ended.
+// WriteLast writes a final checkpoint if entries were applied since the previous checkpoint. It is
+// called after the loop has ended.
 func (k *Checkpointer) WriteLast() error {
 	k.Wait()
 	if k.grown == 0 || k.applied == k.last {

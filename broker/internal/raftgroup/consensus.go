@@ -8,22 +8,22 @@ import (
 )
 
 // Consensus puts payloads into one order and hands them back once they are committed.
-// Raft implements it for a durable group, and MemoryLog for a broker's in-memory queues. All
-// methods are called on the loop's goroutine.
+// Raft implements the interface for a durable group, and MemoryLog implements it for a broker's
+// in-memory queues. All methods are called on the loop's goroutine.
 type Consensus interface {
 	// Propose copies the payload and returns the index that its entry will have.
 	Propose(payload []byte) (index uint64, err error)
-	// Advance applies committed entries. It returns true if it stopped early to let the loop do its
+	// Advance applies committed entries. It returns true if it stopped early so that the loop can do
 	// other work.
 	Advance(apply replicate.Apply) (more bool, err error)
 	// Completed handles a finished write to the log.
 	Completed(replicate.Completion)
 	// Tick is called every TickInterval.
 	Tick()
-	// Paused reports that the loop was paused for longer than raft's election timeout. It makes a
-	// leader step down. It is called before the loop handles anything that arrived during the pause.
+	// Paused is called when the loop did not run for longer than raft's election timeout, before the
+	// loop handles anything that arrived during that pause. A leader then steps down.
 	Paused()
-	// InFlight returns how many entries this broker's log has not synced yet.
+	// InFlight returns the number of entries that this broker's log has not synced yet.
 	InFlight() int
 
 	// Elected reports whether this broker won the election of the current term.
@@ -40,8 +40,8 @@ type Consensus interface {
 	// InvalidateLease makes HoldsLease return false until a majority has answered again.
 	InvalidateLease()
 	// ReadIndex begins a round of heartbeats to confirm that this broker still leads. The caller
-	// numbers the rounds in ascending order. ReadConfirmed returns the highest round that a majority
-	// has answered and whose commit index is applied.
+	// numbers the rounds in ascending order. ReadConfirmed returns the number of the latest confirmed
+	// round: a majority has answered it, and the entries up to its commit index are applied.
 	ReadIndex(number uint64)
 	ReadConfirmed() uint64
 
@@ -72,15 +72,15 @@ type StateMachine interface {
 	Follow()
 	// AfterRound is called at the end of every round, after committed entries are applied.
 	AfterRound()
-	// NextDue reports whether the machine is idle: it needs no round until an entry is applied or a
-	// call arrives. It also returns the time of the machine's next timer, or zero if there is none.
+	// NextDue returns the time of the machine's next timer, or zero if there is none. It also reports
+	// whether the machine is idle, that is, needs no round until an entry is applied or a call arrives.
 	NextDue() (due time.Time, idle bool)
 	// LoopEnded is called once, when the loop fails or stops.
 	LoopEnded(err error)
 }
 
-// Elections lets the cluster drive a group's elector alongside the raft node. Every method is
-// called on the loop's goroutine.
+// Elections lets the cluster run a group's elector (see package elect) alongside the raft node.
+// Every method is called on the loop's goroutine.
 type Elections interface {
 	// AfterRound is called after every round and every tick, unless the loop is quiescent.
 	AfterRound(ticked bool)

@@ -29,7 +29,7 @@ func TestBlanksInAPasswordCauseAWarning(t *testing.T) {
 		var told strings.Builder
 		WarnOfBlanks(cli.NewContext(&cli.App{ErrWriter: &told}, nil, nil), "--flag", password)
 		if !strings.Contains(told.String(), want) || (want == "") != (told.Len() == 0) {
-			t.Errorf("%q: the warning is %q, want %q", password, told.String(), want)
+			t.Errorf("the warning for password %q is %q, want it to contain %q (no warning if that is empty)", password, told.String(), want)
 		}
 	}
 }

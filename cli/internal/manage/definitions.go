@@ -40,7 +40,7 @@ Examples:
 			Flags:  api.Flags(vhost("export only `VHOST`; the output has neither the vhost's name nor users")),
 			Action: exportDefinitions,
 		}, {
-			Name: "import", Usage: "create the definitions in a file from MirrorMQ or RabbitMQ", ArgsUsage: "FILE",
+			Name: "import", Usage: "create the definitions that a MirrorMQ or RabbitMQ file lists", ArgsUsage: "FILE",
 			Description: `Imports everything or nothing. On failure, the error names the definition at fault.
 Use - for standard input. Nothing is deleted. Existing queues, exchanges and
 bindings stay unchanged, and are reported if the file defines them differently. The
@@ -62,7 +62,7 @@ func definitionsPath(c *cli.Context) string {
 	return "definitions"
 }
 
-// withoutVhost rewords a not-found error to name the missing vhost.
+// withoutVhost rewords a not-found error so that it names the missing vhost.
 func withoutVhost(c *cli.Context, err error) error {
 	if vhost := c.String("vhost"); vhost != "" && exit.IsNotFound(err) {
 		return exit.Errorf(exit.NotFound, "see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(vhost), "there is no vhost %q", vhost)

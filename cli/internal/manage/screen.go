@@ -26,7 +26,7 @@ type pictureLine struct {
 	mark string // ANSI style code, or "" for plain text
 }
 
-// block is a part of a picture: either lines or a table. Its most important entries come first.
+// block is a part of a picture: either lines or a table. The most important lines or rows come first.
 type block struct {
 	lines []pictureLine
 
@@ -108,7 +108,7 @@ func fit(blocks []block, to ui.Size) []pictureLine {
 	return picture
 }
 
-// table renders the block's first rows, narrowing the columns to fit width if possible.
+// table renders the block's first rows. If possible, it narrows the columns to fit the given width.
 func (b *block) table(rows, width int) []pictureLine {
 	leftOut := pictureLine{text: "… " + ui.Plural(b.total, b.things)}
 	if rows == 0 {
@@ -194,8 +194,8 @@ func cutMiddle(name string, width int) string {
 	return ui.Cut(name, width-runewidth.StringWidth(end)) + end
 }
 
-// paint returns the terminal output that replaces the previous picture. It overwrites the screen in
-// one write, which avoids flicker. It omits the final newline, which avoids scrolling.
+// paint returns the terminal output that replaces the previous picture. The output overwrites the
+// screen in one write, which avoids flicker. It has no final newline, which avoids scrolling.
 func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 	var b strings.Builder
 	b.WriteString(toTopLeft)
@@ -208,7 +208,7 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 		}
 		b.WriteString(l.text)
 		if runewidth.StringWidth(picture[i].text) < to.Width {
-			b.WriteString(ui.ClearLine) // Full lines skip this, because it would erase their last character.
+			b.WriteString(ui.ClearLine) // On a full line, ClearLine would erase the last character.
 		}
 	}
 	if len(picture) < to.Height {
@@ -217,8 +217,8 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 	return b.String()
 }
 
-// troubleFirst returns a copy of list, sorted by the given score from highest to lowest. The sort is
-// stable.
+// troubleFirst returns a copy of the list, sorted by the given score from highest to lowest. The
+// sort is stable.
 func troubleFirst[T any](list []T, trouble func(*T) int) []T {
 	sorted := slices.Clone(list)
 	slices.SortStableFunc(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })

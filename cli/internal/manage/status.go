@@ -67,7 +67,7 @@ type statusView struct {
 	cluster  *httpapi.Cluster // nil for RabbitMQ
 }
 
-// fetchStatus fetches a broker's view. Unless a bare view is requested, the view also shows how far
+// fetchStatus fetches a broker's view. If the last argument is false, the view also shows how far
 // new copies of groups have caught up.
 func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, error) {
 	v := &statusView{}
@@ -97,8 +97,8 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	return v, nil
 }
 
-// uncounted returns the running brokers that didn't answer the queried broker. The overview omits
-// their clients.
+// uncounted returns the running brokers that didn't answer the queried broker. The overview does not
+// count the clients of those brokers.
 func (v *statusView) uncounted() []string {
 	if v.cluster == nil || len(v.overview.Brokers) == 0 {
 		return nil
@@ -133,8 +133,8 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 	return v.failed()
 }
 
-// printStatus prints the queried broker, and any other broker whose details are known. It also names
-// the missing brokers, whose clients are not counted in the overview.
+// printStatus prints the status of the queried broker, and of any other broker whose details are
+// known. It also names the brokers that didn't answer, whose clients the overview does not count.
 func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []httpapi.Node, groups bool) error {
 	s := ui.StyleOf(w)
 	p := &ui.Lines{W: w}

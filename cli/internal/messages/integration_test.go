@@ -48,7 +48,7 @@ func TestPublishAndConsume(t *testing.T) {
 	c.Run(t, "", "consume", q).WantMessages(t, "").Want(t, exit.OK, "0 messages acknowledged")
 }
 
-func TestPublishManyInTheWindowAndConsumeInOrder(t *testing.T) {
+func TestManyPublishedMessagesAreConsumedInOrder(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -224,7 +224,7 @@ func TestAnInterruptedPublisherReportsItsConfirmCount(t *testing.T) {
 	if _, err := io.WriteString(p.Stdin, "a\nb\n"); err != nil {
 		t.Fatal(err)
 	}
-	// A line is published as it comes, not when the input ends.
+	// Each line is published as soon as it is read, not when the input ends.
 	c.Run(t, "", "consume", q, "--count", "2", "--timeout", "30s").WantMessages(t, "a\nb\n").Want(t, exit.OK)
 	if code := p.Signal(t, os.Interrupt); code != exit.Interrupted {
 		t.Fatalf("exit code %d, want 130", code)

@@ -27,7 +27,7 @@ type command struct {
 	name, arguments, help string
 	least, most           int // the minimum and maximum number of arguments; a maximum of -1 means no limit
 	timeout               time.Duration
-	waits                 bool // wait for the broker to start
+	waits                 bool // whether the command waits for the broker to start
 	run                   func(ctx context.Context, x *ctl, args []string) error
 }
 

@@ -51,7 +51,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"set_permissions -q -p none app .* .* .*", 69, "", "Error:\nVirtual host none does not exist\n"},
 		{"set_permissions -q -p shop nobody .* .* .*", 67, "", "Error:\nUser nobody does not exist\n"},
 		{"set_permissions -q -p shop app ( .* .*", 69, "", "Error:\n…"},
-		{"authenticate_user -q app other", 0, "Success\n", ""}, // Setting the tags kept the password.
+		{"authenticate_user -q app other", 0, "Success\n", ""}, // set_user_tags has not changed the password.
 		{"authenticate_user -q app secret", 65, "", "Error:\nfailed to authenticate user \"app\"\n"},
 		{"list_user_permissions -q app", 0, "vhost\tconfigure\twrite\tread\nshop\t.*\t^$\t^a\n", ""},
 		{"list_user_topic_permissions app --formatter json", 0, "[\n]\n", ""},

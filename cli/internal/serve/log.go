@@ -61,9 +61,9 @@ func logDirectory(c *cli.Context) (string, error) {
 		return "", exit.Errorf(exit.NotFound, "", "%w", err)
 	}
 	if !info.IsDir() {
-		return "", exit.Errorf(exit.Usage, "name the directory that serve was given with --data", "%s is not a directory", args[0])
+		return "", exit.Errorf(exit.Usage, "name the directory that was passed to mirrormq serve --data", "%s is not a directory", args[0])
 	}
-	// The broker keeps its log in a directory of its own below --data.
+	// The broker keeps its log in a subdirectory of the --data directory.
 	if inner := filepath.Join(args[0], "log"); files.IsDirectory(inner) {
 		return inner, nil
 	}
@@ -92,7 +92,7 @@ func logError(err error) error {
 	case errors.As(err, &damaged):
 		return exit.Errorf(exit.Damaged, damagedHint, "%w", err)
 	case errors.Is(err, os.ErrNotExist):
-		return exit.Errorf(exit.NotFound, "name the directory that serve was given with --data", "%w", err)
+		return exit.Errorf(exit.NotFound, "name the directory that was passed to mirrormq serve --data", "%w", err)
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func printReport(c *cli.Context, r *log.Report) error {
 	p.Line("%s, %s, %s, %s", ui.Plural(r.Segments, "segment"), ui.Plural(r.Records, "record"),
 		ui.Plural(r.Checkpoints, "checkpoint"), bytesize.Format(r.Bytes))
 	if r.TornBytes > 0 {
-		p.Line("%s after the last whole record, cut at the next start: preallocated space, or data that was never confirmed", ui.Plural(r.TornBytes, "byte"))
+		p.Line("%s after the last whole record will be cut off at the next start (preallocated space, or data that was never confirmed)", ui.Plural(r.TornBytes, "byte"))
 	}
 	for _, d := range r.Damaged {
 		p.Line("%v", d)

@@ -10,7 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// refused calls the function "try" until the broker refuses, and checks the error. It retries because
+// refused calls the callback until the broker refuses, and checks the error. It retries because
 // RabbitMQ's counts lag briefly.
 func (a asked) refused(code int, text string, try func() error) {
 	a.Helper()
@@ -21,7 +21,7 @@ func (a asked) refused(code int, text string, try func() error) {
 		var refusal *amqp.Error
 		if errors.As(err, &refusal) {
 			if refusal.Code != code || !strings.Contains(refusal.Reason, text) {
-				a.Errorf("refused with %v, want %d %s", err, code, text)
+				a.Errorf("the broker refused with %v, want code %d and the text %s", err, code, text)
 			}
 			return
 		}
@@ -36,7 +36,7 @@ func (a asked) refused(code int, text string, try func() error) {
 func (a asked) connect() (*amqp.Connection, error) {
 	conn, err := amqp.Dial(a.amqp)
 	if err == nil {
-		a.Cleanup(func() { _ = conn.Close() }) // It may be closed by then.
+		a.Cleanup(func() { _ = conn.Close() }) // The connection may already be closed.
 	}
 	return conn, err
 }

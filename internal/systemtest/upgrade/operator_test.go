@@ -69,7 +69,8 @@ func (w *writer) join(name, backbone string) *launch.Broker {
 }
 
 // grow turns a single broker into a cluster of three, with two copies of each group: group 1 on b1
-// and b2, group 2 on b3 and b2. On the way a fourth broker joins, takes group 2, and is removed.
+// and b2, group 2 on b3 and b2. During this, a fourth broker joins, gets a copy of group 2, and is
+// removed.
 func (w *writer) grow() {
 	backbone := w.freeAddress()
 	w.command("cluster", "open", "--backbone", backbone, "--cluster-secret-file", writeFile(w.t, secret), "--copies", "2")
