@@ -24,7 +24,7 @@ func TestEachVisitsEveryIndexOnceAndStopsOnError(t *testing.T) {
 	var called atomic.Int32
 	err := each(1000, func(int) error { called.Add(1); return failure })
 	if !errors.Is(err, failure) || called.Load() > openers {
-		t.Errorf("each returned %v after %d calls, want the failure after at most one call per opener", err, called.Load())
+		t.Errorf("each returned %v after %d calls, want the callback's error after at most one call per goroutine", err, called.Load())
 	}
 }
 
@@ -43,11 +43,11 @@ func TestSharesCoverAllQueues(t *testing.T) {
 			got = append(got, share.Queues...)
 		}
 		if !slices.Equal(got, whole.Queues) || len(list) > openers {
-			t.Errorf("%d queues: %d shares hold %d queues, want all queues in order and at most one share per opener", queues, len(list), len(got))
+			t.Errorf("%d queues: %d shares hold %d queues, want all queues in order and at most one share per goroutine", queues, len(list), len(got))
 		}
 		whole.Exchange = "x"
 		if len(shares(whole)) != 1 {
-			t.Error("a topology with an exchange was split")
+			t.Error("a topology with an exchange was split into several shares, want one share")
 		}
 	}
 }

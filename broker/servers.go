@@ -29,8 +29,8 @@ func (b *Broker) newManagement(set *listeners.Set, limits listeners.Limits, stor
 	})
 }
 
-// startHTTP starts the HTTP server. It also writes an access file that lets any reader of the data
-// directory manage the broker.
+// startHTTP starts the HTTP server. It also writes an access file, so that any user who can read the
+// data directory can manage the broker.
 func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *management.Source, registry *metrics.Registry) *admin.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
 	if err := access.Write(b.config.Data); err != nil {

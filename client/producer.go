@@ -25,15 +25,15 @@ type ProducerConfig struct {
 	// Name is the prefix of the producer's name; a random suffix makes the name unique. Brokers track
 	// sequence numbers by the full name. Default: "p".
 	Name string
-	// NotIdempotent leaves the producer's name and the sequence out of the headers, so a retry may
+	// NotIdempotent omits the producer's name and the sequence number from the headers, so a retry may
 	// duplicate a message.
 	NotIdempotent bool
 	// Window and WindowBytes bound the unconfirmed messages, in count (default 1000, at most 4000)
 	// and in body bytes (default 16 MiB). Publish blocks while the window is full.
 	Window      int
 	WindowBytes int64
-	// Timeout is how long a message may take from the call of Publish to its confirm. Default one
-	// minute. If it is negative, only the context limits the wait.
+	// Timeout is how long a message may take from the call of Publish to its confirm. The default is
+	// one minute. If Timeout is negative, only the context limits the wait.
 	Timeout time.Duration
 }
 
@@ -64,7 +64,7 @@ func (c ProducerConfig) validate() error {
 //
 // Callers hand messages to the goroutine Producer.send, which owns the AMQP channel. The goroutine
 // Producer.settle processes the confirms. A message is in the waiting list until it is sent, and
-// then in the flight list. It "ends" when it gets its result: a confirm or an error.
+// then in the in-flight list. A message "ends" when it gets its result: a confirm or an error.
 type Producer struct {
 	client  *Client
 	link    *link
@@ -87,14 +87,14 @@ type Producer struct {
 	mu struct {
 		sync.Mutex
 		sequence int64
-		// The three lists below are ordered by sequence number. Removing a message from the flight
+		// The three lists below are ordered by sequence number. Removing a message from the in-flight
 		// list out of order leaves a nil slot.
 		waiting    deque
 		backingOff deque // nacked, and waiting for a retry
 		flight     deque // sent, and waiting for a confirm
 		live       int   // the number of messages that have not ended
-		// The current generation counts the messages accepted since the last Flush. The slice holds
-		// the earlier generations that still have messages without a result.
+		// A generation counts the messages accepted between two calls of Flush. The first field is the
+		// current generation. The second holds earlier ones that still have messages without a result.
 		generation *generation
 		flushed    []*generation
 		channel    *channel // the current channel, or nil
@@ -102,9 +102,9 @@ type Producer struct {
 		// broker close the channel.
 		probing int
 		closed  bool
-		// earlyReturns holds each basic.return that arrived before its message was in the flight list.
+		// earlyReturns holds each basic.return that arrived before its message was in the in-flight list.
 		earlyReturns []amqp.Return
-		// callbacks holds observer callbacks to run after unlocking. The slice of ints is scratch space
+		// callbacks holds observer callbacks to run after unlocking. The second field is scratch space
 		// for Producer.sweep.
 		callbacks []func()
 		settled   []int
@@ -257,8 +257,8 @@ func (p *Producer) giveUp() {
 	}
 }
 
-// accept queues the record's message for sending. If accept succeeds, p.end reports the result
-// later.
+// accept queues the record's message for sending. If accept succeeds, Producer.end reports the
+// result later.
 func (p *Producer) accept(ctx context.Context, record *pending) error {
 	m := &record.message
 	if err := m.validate(); err != nil {
@@ -371,7 +371,7 @@ func (p *Producer) end(r *pending, err error) {
 	r.promise.resolve()
 }
 
-// unlock releases mu and calls the observers of the messages that ended while it was held.
+// unlock releases mu and calls the observers of the messages that ended while mu was held.
 func (p *Producer) unlock() {
 	callbacks := p.mu.callbacks
 	p.mu.callbacks = nil
@@ -386,7 +386,7 @@ func (p *Producer) unlock() {
 func (p *Producer) finish(r *pending, err error) {
 	p.window.leave(r.message.size())
 	if r.done == nil {
-		r.message = Message{} // Free the body: other records of the same block may keep r in memory.
+		r.message = Message{} // Free the body: r was allocated in a block with other records, which may keep r in memory.
 	}
 	if !r.ended {
 		r.gone = true

@@ -9,7 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Headers are the headers of a message and the arguments of a declaration.
+// Headers holds the headers of a message or the arguments of a declaration.
 // Values may have the types that AMQP tables can hold: bool, integers, floats, string,
 // []byte, time.Time, nil, []any and Headers.
 type Headers = amqp.Table
@@ -57,9 +57,9 @@ type DeadLetter struct {
 	RoutingKey string
 }
 
-// Queue declares a queue. The zero value of a field means the broker's default. RabbitMQ honors the
-// field Copies. MirrorMQ accepts that field but uses its brokers' --copies flag instead, and Declare
-// logs a warning.
+// Queue declares a queue. The zero value of a field means the broker's default. Only RabbitMQ
+// honors the Copies field. MirrorMQ accepts the field but uses its brokers' --copies flag instead;
+// in that case Declare logs a warning.
 type Queue struct {
 	// Name is required; UniqueName generates one.
 	Name string
@@ -70,10 +70,10 @@ type Queue struct {
 	// leaves. If one of these queues was deleted and a reconnect recreates it, the queue is empty.
 	Transient, Exclusive, AutoDelete bool
 	// AckQuorum decides when a publish is confirmed: "leader", "majority", "all" or a
-	// number of copies on disk. MirrorMQ only.
+	// number of copies on disk. Only MirrorMQ supports this field.
 	AckQuorum string
-	// Copies is how many brokers keep the queue (x-copies, and for a QuorumQueue
-	// RabbitMQ's x-quorum-initial-group-size).
+	// Copies is how many brokers keep the queue. It is sent as x-copies and, for a QuorumQueue, also
+	// as RabbitMQ's x-quorum-initial-group-size.
 	Copies int
 	// TTL is how long a message may wait in the queue. A message's own TTL may be shorter.
 	TTL time.Duration
@@ -164,7 +164,7 @@ type Exchange struct {
 	// A Transient exchange need not survive a restart. An AutoDelete exchange is deleted with its
 	// last binding. Clients can't publish to an Internal exchange.
 	Transient, AutoDelete, Internal bool
-	// Alternate is the exchange that receives the messages that this one can't route.
+	// Alternate names another exchange, which receives the messages that this exchange can't route.
 	Alternate string
 	// Arguments holds additional exchange arguments.
 	Arguments Headers

@@ -11,12 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// BeatInterval is how often a broker sends the datagram of Beater.Make.
+// BeatInterval is how often a broker sends the datagram that Beater.Make builds.
 const BeatInterval = 50 * time.Millisecond
 
 // DefaultHang is how long a log's oldest write may wait for its fsync before the log counts as
-// hanging. If the disk was slow recently, the group's owner extends this limit to at most 1 s. It
-// does so by reporting the write as younger than it is.
+// hanging. If the disk was slow recently, the caller extends this limit to at most 1 s, by
+// reporting a later start time for the write.
 const DefaultHang = 250 * time.Millisecond
 
 // Beat is a leader's heartbeat. It says that a broker leads a group, and that the group's loop and
@@ -61,8 +61,8 @@ func NewBeater(hang time.Duration) *Beater {
 
 // Lead records that this broker leads a group. The group's loop calls Lead on every tick. A loop
 // that has not called Lead within the hang limit counts as hanging, and its group is left out of the
-// beats. If Make is called late too, the whole broker was paused, and the pause does not count
-// towards the limit.
+// beats. If the call of Make is late as well, the whole broker was paused, and the pause does not
+// count towards the limit.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

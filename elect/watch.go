@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// lateBeat is how long a quiescent group may get no beat before the group is woken. If the silence
-	// lasts until LeaderTimeout, the elector declares the leader lost, as in any other group.
+	// lateBeat is how long a quiescent (idle) group may go without a beat, the leader's heartbeat,
+	// before the group is woken. If the silence lasts for LeaderTimeout, the elector declares the
+	// leader lost, as in any other group.
 	lateBeat = 180 * time.Millisecond
-	// If more than pauseThreshold passes between two calls of Silent, this broker assumes that it was
-	// paused.
+	// If the time between two calls of Watch.Silent exceeds pauseThreshold, this broker assumes that
+	// its process was paused.
 	pauseThreshold = 250 * time.Millisecond
 )
 
@@ -72,8 +73,8 @@ func (w *Watch) Heard(now time.Time, from string, beat Beat) bool {
 	return true
 }
 
-// Silent returns the groups whose leaders have not been heard for lateBeat. Call it every one or
-// two BeatIntervals.
+// Silent returns the groups whose leaders have sent no beat for the duration lateBeat. Call it
+// every one or two BeatIntervals.
 func (w *Watch) Silent(now time.Time) (groups []entry.GroupID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

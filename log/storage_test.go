@@ -17,15 +17,15 @@ var (
 	diskSeeds = flag.Uint64("disk.seeds", 12, "number of seeds for the test with failing disks")
 )
 
-// faulty runs a log on a failing disk, across many restarts.
+// faulty is a test driver that runs a log on a failing disk, across many restarts.
 type faulty struct {
 	player
 	faults map[string]int // counts the faults that stopped the log, by name
 }
 
 // After a restart, a broker reports its whole log to other brokers as durable. So when a log
-// reopens after a failed write or fsync, all its entries must be on the disk, including every entry
-// that it acknowledged before.
+// reopens after a failed write or fsync, all its entries must be on the disk. The log must also
+// still have every entry that it acknowledged before the failure.
 func TestAllEntriesAreDurableAfterARestart(t *testing.T) {
 	t.Parallel()
 	faults := map[string]int{}
@@ -89,7 +89,7 @@ func (p *faulty) start() {
 	p.releaseAgain()
 }
 
-// live runs one process for a while, or until its disk fails.
+// live runs random operations on the log, as one process would. It returns early if the disk fails.
 func (p *faulty) live() {
 	fault := p.fault()
 	for range 80 {
@@ -150,7 +150,7 @@ func (p *faulty) fault() string {
 // end stops the process, sometimes with a power failure, and starts the next process.
 func (p *faulty) end() {
 	var lost string
-	always := p.o.Fsync == Always // With other policies, losing the cache may lose acknowledged data.
+	always := p.o.Fsync == Always // With other policies, losing the page cache may lose acknowledged data.
 	if always && p.random.IntN(3) == 0 {
 		lost = filepath.Join(p.t.TempDir(), "left")
 		p.locked(func() { p.files.losePower(p.t, lost, p.random) })

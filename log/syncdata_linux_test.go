@@ -54,7 +54,7 @@ func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 	}
 }
 
-// A sandbox may forbid some calls of asynchronous I/O and allow others.
+// A sandbox may forbid some of the system calls for asynchronous I/O and allow others.
 func TestSyncDataWorksInASandbox(t *testing.T) {
 	const forbidden = "LOG_TEST_FORBIDDEN"
 	if call, code := 0, 0; os.Getenv(forbidden) != "" {

@@ -91,7 +91,7 @@ func TestManifestReferencesResolve(t *testing.T) {
 		}
 		// Brokers must be able to find pods that are not ready. Clients must not find such pods.
 		if own := s.Name == spec.ServiceName; own != (s.Spec.ClusterIP == core.ClusterIPNone) || own != s.Spec.PublishNotReadyAddresses {
-			t.Errorf("service %s: provides pod DNS names = %v, cluster IP = %q, publishes unready pods = %v; want only the DNS service to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
+			t.Errorf("service %s: provides pod DNS names = %v, cluster IP = %q, publishes unready pods = %v; want the service that provides pod DNS names, and no other, to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
 	// The pods must start in parallel, because the first broker is not ready until a second broker runs.
@@ -160,7 +160,7 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 	}
 	stop, err := time.ParseDuration(strings.TrimPrefix(container.Args[at], "--stop-timeout="))
 	if grace := time.Duration(*spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second; err != nil || grace <= stop {
-		t.Errorf("the stop timeout is %v and the grace period is %v (%v), want a longer grace period", stop, grace, err)
+		t.Errorf("the stop timeout is %v and the grace period is %v (parse error: %v), want a grace period longer than the timeout", stop, grace, err)
 	}
 	// The kernel may kill a broker that relies on more memory than the pod has reserved.
 	if limits, requests := container.Resources.Limits, container.Resources.Requests; limits.Memory().IsZero() || !limits.Memory().Equal(*requests.Memory()) || !limits.Cpu().IsZero() {

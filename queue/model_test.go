@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// model reimplements the machine as simply as possible, with plain slices and maps.
+// model reimplements Machine as simply as possible, with plain slices and maps.
 type model struct {
 	applied    uint64
 	now        int64
@@ -20,7 +20,7 @@ type model struct {
 	refused    map[string]bool // refused publishes, keyed by session, sequence and op
 	recipients map[entry.SessionID]bool
 	queues     map[entry.QueueID]*modelQueue
-	// producers are in the order in which they will be forgotten.
+	// producers lists the producers in the order in which they will be forgotten.
 	producers []*modelProducer
 }
 
@@ -41,7 +41,7 @@ func newModelQueue(s Settings) *modelQueue {
 	return q
 }
 
-// level returns the level of an id.
+// level returns the priority level to which a message id belongs.
 func (q *modelQueue) level(id entry.MessageID) *Level {
 	if rank := int(id >> 54); rank < len(q.levels) {
 		return &q.levels[rank]
@@ -345,8 +345,9 @@ func sortedRanges(ranges []entry.Range) []entry.Range {
 	return ranges
 }
 
-// print normalizes and formats effects for comparison. The list Released may be in any order. Other
-// lists may contain a queue twice if it is recreated with the same id, which happens only in this test.
+// print normalizes and formats effects for comparison. Effects.Released may be in any order. The
+// other lists may contain a queue twice if the queue is recreated with the same id, which happens
+// only in this test.
 func (fx *Effects) print() string {
 	released := slices.Sorted(slices.Values(fx.Released))
 	once := func(queues []entry.QueueID) (named []entry.QueueID) {
@@ -432,7 +433,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	}
 }
 
-// lifetimes are the message TTLs to choose from.
+// lifetimes holds the message TTLs to choose from.
 var lifetimes = []time.Duration{0, time.Millisecond, 2 * time.Millisecond, 2 * time.Millisecond, 7 * time.Millisecond, time.Hour}
 
 // check checks the invariants of the machine's tables.
@@ -444,7 +445,7 @@ func (q *queueState) check(fail func(string, ...any)) {
 	sum := uint64(0)
 	q.messages.each(0, func(id uint64, r record) bool {
 		if _, ok := q.bodySizeIn(id); ok != q.settings.LimitsBytes {
-			fail("queue %d: for message %d, \"has a body size\" is %v, want true if and only if the queue has a byte limit", q.id, id, ok)
+			fail("queue %d, message %d: body size recorded = %v, want true if and only if the queue has a byte limit", q.id, id, ok)
 		}
 		sum += uint64(q.bodySizeOf(id))
 		return true

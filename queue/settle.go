@@ -8,22 +8,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Settle records that a channel acked messages, or rejected them without a dead letter. It returns
-// how many of them the channel held. They stop counting towards the prefetch at once. The caller
-// proposes a Settle op, and the messages are in the state "settling" until that op is applied.
+// Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.
+// It returns how many of the messages the channel held. Those messages stop counting towards the
+// prefetch limit at once. The caller must propose a Settle op, and the messages are in the state
+// "settling" until that op is applied.
 func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, settling, func(uint64) { n++ })
 	return n
 }
 
-// Requeue is like Settle, but marks the messages as requeuing. The caller proposes their Requeue.
+// Requeue is like Settle, but puts the messages in the state "requeuing". The caller must propose a
+// Requeue op for them.
 func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, requeuing, func(uint64) { n++ })
 	return n
 }
 
-// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller
-// proposes their Requeue. REQUIRES: the messages have not been delivered to a consumer again.
+// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller must
+// propose a Requeue op for them. REQUIRES: the messages have not been delivered to a consumer again.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.requeueSettling(ranges)
@@ -43,15 +45,15 @@ func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 }
 
 // Reject is like Settle, for messages that will be dead-lettered. It returns the messages that the
-// channel held. The others are gone, settling, or delivered to another channel by now, and must not
-// be dead-lettered.
+// channel held. Any other message in the ranges must not be dead-lettered: by now it is gone, is
+// being settled, or has been delivered to another channel.
 func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range) (held []entry.Range) {
 	d.takeFrom(ch, q, ranges, settling, func(id uint64) { held = entry.AppendID(held, entry.MessageID(id)) })
 	return held
 }
 
-// takeFrom finds the messages in the ranges that a channel holds. It puts each of them in the given
-// state (settling or requeuing), and passes its id to the callback.
+// takeFrom finds the messages that are in the ranges and are held by a channel. It puts each message
+// in the given state (settling or requeuing), and passes the message's id to the callback.
 func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, taken func(id uint64)) {
 	dq := d.find(q)
 	if dq == nil {
@@ -73,11 +75,11 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 }
 
 // Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops will
-// be applied. So if they settle a message that is ready or requeuing, Resubmitted marks that message
-// as settling. Delivered messages keep their owner until the ops are applied.
+// be applied later. So if they settle a message whose state is "ready" or "requeuing", Resubmitted
+// changes that state to "settling". Delivered messages keep their owner until the ops are applied.
 //
 // REQUIRES: the ops were not applied before. If they were, a message that has been requeued since
-// then would stay settling forever. The cost is O(ops + messages settled).
+// then would stay in the state "settling" forever. The cost is O(ops + messages settled).
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
@@ -92,7 +94,8 @@ func (d *Dispatcher) Resubmitted(ops []byte) {
 	}
 }
 
-// settleResubmitted marks the ready and requeuing messages in r as settling.
+// settleResubmitted puts each message in r whose state is "ready" or "requeuing" in the state
+// "settling".
 func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 	dq.state.messages.each(uint64(r.First), func(id uint64, _ record) bool {
 		if id > uint64(r.Last) {
@@ -110,13 +113,14 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 	}
 }
 
-// Applied has to be called after each Machine.Apply, with its effects:
+// Applied must be called after each Machine.Apply, with the effects of that call:
 //
 //   - Requeued messages become ready, unless they have been delivered again in the meantime.
 //   - Settled and purged messages are forgotten, regardless of their owner.
 //   - Queues with new messages are dispatched by the next DispatchPending.
 //   - Consumers of deleted queues are detached and returned, so that the caller can notify their
-//     clients. They are ordered by queue as in fx, then by id. The slice is reused.
+//     clients. The consumers are ordered by queue, as in fx.Deleted, and then by id. The next call
+//     reuses the returned slice.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	// The order of the next three loops doesn't matter: a removed message leaves both dq.owners and
 	// dq.requeued, and only a message with an owner can become requeued.
@@ -174,9 +178,10 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady handles an applied Requeue: it makes the op's requeuing messages ready. The Requeue may be
-// stale, because it was proposed to an earlier leader, or for a broker that has since been declared
-// lost. A message that has a new owner by now stays with that owner.
+// makeReady handles an applied Requeue op: those of the op's messages that are in the state
+// "requeuing" become ready. The op may be stale: it may have been proposed to an earlier leader, or
+// on behalf of a broker that has since been declared lost. A message that has a new owner by now
+// stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type given struct {
 		id    uint64
@@ -206,7 +211,7 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	}
 }
 
-// forget drops messages that are gone.
+// forget drops the dispatcher's state for messages that have left the queue.
 func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range) {
 	dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 		d.subtractUnackedBytes(dq, id)
@@ -217,9 +222,9 @@ func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range) {
 	}
 }
 
-// releaseOwner updates the counts of a consumer whose message is gone. Usually the message was
-// settling and has no consumer. The message still has a consumer if it was removed by a purge, or by
-// an op submitted to an earlier leader.
+// releaseOwner updates the counts of a consumer whose message has left the queue. Usually the
+// message was in the state "settling" and has no consumer. The message still has a consumer if it
+// was removed by a purge, or by an op submitted to an earlier leader.
 func (d *Dispatcher) releaseOwner(owner uint32) {
 	if owner >= firstSlot {
 		d.removeUnacked(d.slots[owner-firstSlot])
@@ -246,11 +251,12 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.lastUsed = nil
 }
 
-// CloseChannel forgets a channel and detaches its consumers. It marks the channel's unacked
-// messages as requeuing and returns them, sorted by queue. The caller proposes their Requeue.
+// CloseChannel forgets a channel and detaches its consumers. It puts the channel's unacked messages
+// in the state "requeuing" and returns them, sorted by queue. The caller must propose a Requeue op
+// for them.
 //
-// It costs O(unacked messages) for each queue from which the channel held a message, because there
-// is no list of messages per channel.
+// The call costs O(unacked messages) for each queue from which the channel held a message, because
+// there is no list of messages per channel.
 func (d *Dispatcher) CloseChannel(id ChannelID) []Change { return d.CloseChannels(id) }
 
 // CloseChannels closes many channels at the cost of one CloseChannel. Use it when a broker is lost
@@ -291,8 +297,8 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	return changes
 }
 
-// requeueClosing finds the n messages of a queue that are held by closing channels, and marks them
-// as requeuing.
+// requeueClosing finds the n messages of a queue that are held by closing channels, and puts them
+// in the state "requeuing".
 func (d *Dispatcher) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
 	dq.owners.update(0, math.MaxUint64, func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot {

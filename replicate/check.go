@@ -63,12 +63,12 @@ func checkEntries(m *raftpb.Message) error {
 	return nil
 }
 
-// checkCommit fails the Node if its log has lost entries that it acknowledged. A heartbeat's commit
-// index never exceeds the index that the member has acknowledged, so an index beyond the log's end
-// proves the loss.
+// checkCommit puts the Node in the failed state if the log has lost entries that this member
+// acknowledged. A heartbeat's commit index never exceeds the index that the member has acknowledged,
+// so a commit index beyond the log's end proves the loss.
 func (n *Node) checkCommit(m *raftpb.Message) error {
 	if last := n.storage.terms.last; m.GetTerm() >= n.hardState.Term && m.GetCommit() > last {
-		return n.fail(fmt.Errorf("the log has lost entries: leader %x expects entry %d here, but the log ends at %d", m.GetFrom(), m.GetCommit(), last))
+		return n.fail(fmt.Errorf("the log has lost entries: leader %x expects this member to have entry %d, but the log ends at %d", m.GetFrom(), m.GetCommit(), last))
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// Members is a group's configuration: the raft ids of voters and learners. It is part
-// of the state at a position, like the state machine: the owner keeps it with each
-// checkpoint.
+// Members is a group's configuration: the raft ids of voters and learners. Like the state machine,
+// the configuration is part of the group's state at a log position. So the Node's owner stores the
+// configuration with each checkpoint.
 type Members struct {
 	// Voters elect leaders and commit entries. Learners only get a copy of the log.
 	Voters, Learners []uint64
@@ -25,8 +25,8 @@ type Members struct {
 	AutoLeave bool
 }
 
-// ErrMembers is returned for bytes that do not encode Members, and by Install if this member is not
-// in the snapshot's configuration.
+// ErrMembers is returned for bytes that are not a valid encoding of Members. Install also returns
+// it if this member is not in the snapshot's configuration.
 var ErrMembers = errors.New("replicate: bad members")
 
 // Empty reports whether there is no member.
@@ -51,7 +51,7 @@ func (m Members) Equal(other Members) bool {
 
 // AppendMembers appends the encoding of m to dst:
 //
-//	auto-leave 1 | 4 × ( count uvarint | ids, 8 bytes each, little-endian )
+//	auto-leave flag, 1 byte | 4 lists, each: ( count, uvarint | ids, 8 bytes each, little-endian )
 //
 // The lists are in the order voters, learners, outgoing voters, next learners.
 func AppendMembers(dst []byte, m Members) []byte {
@@ -77,7 +77,7 @@ func ParseMembers(b []byte) (m Members, rest []byte, err error) {
 	return m, r.Rest(), r.Err(ErrMembers)
 }
 
-// clone makes an independent copy, because raft and the owner both modify their copies.
+// clone makes an independent copy, because raft and the Node's owner both modify their copies.
 func (m Members) clone() Members {
 	m.Voters, m.Learners = slices.Clone(m.Voters), slices.Clone(m.Learners)
 	m.VotersOutgoing, m.LearnersNext = slices.Clone(m.VotersOutgoing), slices.Clone(m.LearnersNext)
@@ -102,18 +102,18 @@ func membersOf(state *raftpb.ConfState) Members {
 // Members returns the group's configuration as of the last applied entry.
 func (n *Node) Members() Members { return n.storage.members.clone() }
 
-// MemberChanges returns how often Members has changed. Comparing this count is cheaper than comparing
-// two Members values.
+// MemberChanges returns how many times the configuration has changed. Comparing this count is
+// cheaper than comparing two Members values.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
-// MembersChangedAt returns the index at which the log ended when the membership last changed, as far
-// as this leader knows.
+// MembersChangedAt returns the index that was the end of the log at the time of the latest
+// membership change, as far as this leader knows.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
-// MembersDurable reports, on a leader, whether a majority has persisted the commit of the last
-// membership change. The commit index is persisted only with a later entry. Until then a removed
-// member may still be needed: if all members crashed, they would restart with the old configuration
-// and need the removed member's vote again.
+// MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest
+// membership change is committed. A member writes the commit index to disk only together with a
+// later entry. Until then a removed member may still be needed: if all members crashed, they would
+// restart with the old configuration and need the removed member's vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // ProposeConfChange proposes a change of the group's members. If an earlier change is not applied

@@ -9,10 +9,10 @@ import (
 // ReadIndex asks the voters to confirm that this member leads (Ongaro, Consensus: Bridging Theory
 // and Practice, 6.4). The caller identifies its requests by ascending numbers. ReadConfirmed returns
 // a request's number once a majority has answered. A request costs one heartbeat and one response per
-// member, but no entry and no write; later heartbeats repeat a request that was lost. ReadIndex does
+// member, but no entry and no write. If a request is lost, later heartbeats repeat it. ReadIndex does
 // nothing on a member that does not lead.
 //
-// REQUIRES: this member has applied an entry of its term.
+// REQUIRES: this member has applied an entry of its current term.
 func (n *Node) ReadIndex(number uint64) {
 	if n.err != nil || n.raft.BasicStatus().RaftState != raft.StateLeader { // A follower's raft would forward the request.
 		return
@@ -30,9 +30,10 @@ func (n *Node) repeatReadIndex() {
 	}
 }
 
-// ReadConfirmed returns the highest number of a confirmed ReadIndex request: this member is known to
-// have led when that request was made. Everything that any leader had committed by then is applied
-// on this member. A request made before this member last became leader may never be confirmed.
+// ReadConfirmed returns the number of the latest confirmed ReadIndex request. "Confirmed" means that
+// this member is known to have been the leader when the request was made, and that it has applied
+// everything that any leader had committed by then. A request may stay unconfirmed forever if it was
+// made before this member last became leader.
 func (n *Node) ReadConfirmed() uint64 {
 	for len(n.readStates) > 0 && n.readStates[0].Index <= n.applied.Index {
 		n.readConfirmed = max(n.readConfirmed, binary.BigEndian.Uint64(n.readStates[0].RequestCtx))

@@ -9,16 +9,16 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// AMQP091 is the Driver over github.com/rabbitmq/amqp091-go.
+// AMQP091 is the Driver that uses github.com/rabbitmq/amqp091-go.
 type AMQP091 struct{}
 
-// channel is a connection with one channel, and a goroutine that watches both for failures.
+// channel is an AMQP connection with one channel. A goroutine watches both for failures.
 type channel struct {
 	conn   *amqp.Connection
 	ch     *amqp.Channel
 	failed chan error
 	once   sync.Once
-	closed chan struct{} // closed by the method close; later failures are ignored
+	closed chan struct{} // closed when channel.close is called; later failures are ignored
 	watch  sync.WaitGroup
 }
 

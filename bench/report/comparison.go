@@ -7,11 +7,11 @@ import (
 	"text/tabwriter"
 )
 
-// Comparison holds a scenario's reports, indexed by broker and then by round. The other brokers are
-// compared with the first.
+// Comparison holds a scenario's reports, indexed by broker and then by round. The first broker is
+// compared with each of the others.
 type Comparison struct {
 	Scenario string
-	// This field describes the scenario.
+	// What is a description of the scenario.
 	What    string
 	Reports [][]Report
 }
@@ -96,11 +96,12 @@ func (f Figure) values(reports []Report) []float64 {
 // Ratio is one broker's figure divided by another's.
 type Ratio struct {
 	// Median is the ratio of the medians. Low and High are the extremes of the per-round ratios. All
-	// are 0 if either side is unknown.
+	// three fields are 0 if either broker's figure is unknown.
 	Median, Low, High float64
 }
 
-// Ratio divides our figure by theirs, for the medians and for each round.
+// Ratio divides the figure in the first list of reports by the figure in the second list. It does so
+// for the medians and for each round.
 func (f Figure) Ratio(ours, theirs []Report) Ratio {
 	mine, other := f.Median(ours), f.Median(theirs)
 	if mine < 0 || other <= 0 {

@@ -35,10 +35,10 @@ func TestBrokerListensOnGivenAddress(t *testing.T) {
 
 func TestTheBrokerSyncsOnlyIfAskedTo(t *testing.T) {
 	if before, after := syncTimes(t); before != after {
-		t.Errorf("the sync time is %s and was %s, want no sync by default", after, before)
+		t.Errorf("the total sync time is %s after publishing and was %s before, want no sync by default", after, before)
 	}
 	if before, after := syncTimes(t, mirrormqtest.Fsync()); before == after {
-		t.Errorf("the sync time stayed at %s, want syncs with Fsync", after)
+		t.Errorf("the total sync time stayed at %s, want it to grow with the Fsync option", after)
 	}
 }
 

@@ -151,8 +151,8 @@ func TestUnsupportedValueErrorNamesTheKey(t *testing.T) {
 }
 
 func TestTablesAreAsLenientAsInRabbitMQ(t *testing.T) {
-	// Type L is read as l. Any non-zero octet is true. The first of two equal keys wins. Go's int is
-	// written as l. RabbitMQ 3.10.8 accepts all of these (tested).
+	// The field type 'L' is read as 'l'. A boolean is true if its octet is not zero. The first of two
+	// equal keys wins. Go's int is written as 'l'. RabbitMQ 3.10.8 accepts all of these (tested).
 	encoded := []byte("\x00\x00\x00\x19\x01LL\x00\x00\x00\x00\x00\x00\x00\x07\x01tt\x02\x01aB\x01\x01aB\x02")
 	encoded[3] = byte(len(encoded) - 4)
 	got, _, err := ParseTable(encoded)

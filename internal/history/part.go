@@ -11,7 +11,7 @@ const chunkRows = 60
 // chunkSize is the approximate overhead of a chunk, in bytes.
 const chunkSize = 64
 
-// part holds the rows of consecutive ticks.
+// part holds one row of values for each tick (sampling interval) in a run of consecutive ticks.
 type part struct {
 	chunks []chunk // the oldest first
 	last   []uint64
@@ -26,7 +26,7 @@ type chunk struct {
 
 func (c *chunk) end() int64 { return c.first + c.rows }
 
-// add appends the row of a tick. Skipped ticks repeat the previous row.
+// add appends the row of a tick. If ticks were skipped, the previous row is repeated for each one.
 func (p *part) add(tick int64, row []uint64) {
 	if len(p.chunks) == 0 {
 		p.begin(tick, row)
@@ -95,7 +95,7 @@ func (p *part) size() (size int) {
 	return size
 }
 
-// each calls fn for each row, starting at the given tick. fn must not keep the row.
+// each calls fn for every row, starting at the given tick. fn must not keep the row.
 func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	row := make([]uint64, len(p.last))
 	for i := range p.chunks {
@@ -105,7 +105,8 @@ func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	}
 }
 
-// each decodes the chunk's rows into row, one at a time, and calls fn for each tick >= from.
+// each decodes the chunk's rows one at a time into the given slice. It calls fn for every row,
+// starting at the given tick.
 func (c *chunk) each(row []uint64, from int64, fn func(tick int64)) {
 	data, tick := c.data, c.first
 	next := func() (n uint64) {

@@ -64,7 +64,7 @@ type Config struct {
 	// AMQPPort and HTTPPort are on 127.0.0.1.
 	AMQPPort, HTTPPort int
 	// peerPort carries traffic between cluster members, and epmdPort is for Erlang's port mapper.
-	// They are kept so that a restart finds the same node.
+	// Config keeps both ports so that a restarted broker is the same node as before.
 	peerPort, epmdPort int
 	// HTTP enables RabbitMQ's management plugin, which adds overhead. MirrorMQ always serves the HTTP
 	// API.
@@ -97,7 +97,7 @@ type Broker struct {
 	done chan struct{} // closed when the process has been reaped
 
 	mu      sync.Mutex
-	exitErr error // the result of Wait; set before done is closed
+	exitErr error // the result of cmd.Wait; set before the done channel is closed
 }
 
 // Start runs program and waits until it serves clients. If ctx ends or the process exits first, the
@@ -148,7 +148,7 @@ func (b *Broker) serve(ctx context.Context) error {
 	return nil
 }
 
-// fill chooses the ports and the secret that are not set.
+// fill chooses values for any ports that are not set, and for the secret if it is not set.
 func (c *Config) fill() error {
 	if c.secret == "" {
 		c.secret = rand.Text()

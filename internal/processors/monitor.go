@@ -5,21 +5,21 @@ import (
 	"strings"
 )
 
-// monitor is the GODEBUG setting that keeps Go's monitor thread (sysmon) out of deep sleep. Its
-// value is an interval in ms. As a side effect, Go prints a SCHED line to standard error at that
-// interval, and also at startup if the machine's uptime exceeds the interval. To avoid these lines,
-// the interval is set to its maximum, 24 days.
+// monitor is the GODEBUG setting that keeps Go's monitor thread (sysmon) out of deep sleep. The
+// setting's value is an interval in ms. As a side effect, Go prints a SCHED line to standard error
+// at that interval, and also at startup if the machine's uptime exceeds the interval. To avoid
+// these lines, the interval is set to its maximum, 24 days.
 const monitor = "schedtrace=2147483647"
 
 // CalmMonitor re-executes this program, with the same pid and arguments, so that Go's monitor
-// thread wakes less often. Call it before doing anything else. It returns only if the system can't
-// exec, or if GODEBUG already sets schedtrace, which is the case after the exec.
+// thread wakes less often. Call CalmMonitor before doing anything else. It returns only if the
+// system can't exec, or if GODEBUG already sets schedtrace, which is the case after the exec.
 //
-// The monitor sleeps while all processors are idle. The next system call wakes it, and it then
-// checks every 20 µs for a stuck processor. A broker waits between the steps of each message, so
-// by default the monitor wakes at every step. In measurements, it caused half of a broker's thread
-// switches and a third of the broker's CPU time. With the schedtrace setting, which Go reads only at
-// startup, the monitor settles at one check every 10 ms.
+// The monitor sleeps while all processors are idle. The next system call wakes the monitor, which
+// then checks every 20 µs for a stuck processor. A broker is briefly idle between the steps of
+// handling a message, so by default the monitor wakes at every step. In measurements, the monitor
+// caused half of a broker's thread switches and a third of the broker's CPU time. With the
+// schedtrace setting, which Go reads only at startup, the monitor slows to one check every 10 ms.
 func CalmMonitor() {
 	settings := os.Getenv("GODEBUG")
 	if strings.Contains(settings, "schedtrace=") {

@@ -11,8 +11,8 @@ import (
 )
 
 // comparedClassic and comparedQuorum list the arguments that a redeclaration must repeat, for each
-// type of existing queue. They are in the order in which RabbitMQ compares them, and MirrorMQ's own
-// arguments come last. Other arguments are not compared.
+// type of existing queue. The arguments are in the order in which RabbitMQ compares them, and
+// MirrorMQ's own arguments come last. Other arguments are not compared.
 var (
 	comparedClassic = []string{
 		"x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length",
@@ -27,10 +27,10 @@ var (
 	}
 )
 
-// CheckQueueEquivalent returns nil if a queue declare is compatible with the existing queue
-// (docs/compatibility.md 3 and 4). It returns error 405 if the exclusive flag or the owner differs. In
-// other cases it returns error 406, which names the first difference. A passive declare uses
-// CheckQueueOwner instead (docs/compatibility.md 10).
+// CheckQueueEquivalent returns nil if a queue.declare is compatible with the existing queue
+// (docs/compatibility.md 3 and 4). It returns error 405 if the exclusive flag or the owner differs.
+// For any other difference it returns error 406, which names the first difference. A passive declare
+// uses CheckQueueOwner instead (docs/compatibility.md 10).
 func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	if existing.Exclusive != wanted.Exclusive || existing.Owner != wanted.Owner {
 		return QueueLocked(existing.Vhost, existing.Name)
@@ -56,7 +56,7 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	return nil
 }
 
-// CheckExchangeEquivalent returns nil if an exchange declare is compatible with the existing exchange
+// CheckExchangeEquivalent returns nil if an exchange.declare is compatible with the existing exchange
 // (docs/compatibility.md 3). If not, it returns error 406, which names the first difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)

@@ -5,7 +5,7 @@ import "slices"
 // Members lists the brokers of a cluster, and which brokers have a copy of each group. It is
 // immutable: a change creates a new value.
 type Members struct {
-	// Version counts the changes, from 1 on.
+	// Version starts at 1 and increases with each change.
 	Version uint64 `json:"version"`
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
@@ -41,10 +41,10 @@ type Member struct {
 	// Backbone is the broker's address for other brokers. AMQP lists its URLs for clients.
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
-	// Announced lists the latest backbone addresses that the broker itself has published, oldest
-	// first. It is written from format level 2 on. Another broker's command-line flags may give a
-	// different address for this broker. The list shows whether the address in those flags is outdated,
-	// or is a tunnel that an operator chose.
+	// Announced lists the latest backbone addresses that this broker has published for itself, oldest
+	// first. The list is written at format level 2 and higher. Another broker's command-line flags may
+	// give an address for this broker that differs from Backbone. The list shows whether such an
+	// address is outdated (it is in the list) or is a tunnel that an operator chose (it is not).
 	Announced []string `json:"announced,omitempty"`
 }
 
@@ -52,8 +52,8 @@ type Member struct {
 type Placement struct {
 	// Brokers lists the assigned brokers by number, the preferred leader first.
 	Brokers []uint64 `json:"brokers"`
-	// Before lists the previous brokers while the group's copies are being rebalanced. It is empty
-	// once all assigned brokers, and no others, have a copy.
+	// Before lists the previously assigned brokers while the group's copies are being rebalanced. It
+	// is empty once all assigned brokers, and no others, have a copy.
 	Before []uint64 `json:"before,omitempty"`
 	// Founders holds the raft ids of the group's initial members.
 	Founders []uint64 `json:"founders"`
@@ -80,7 +80,7 @@ const (
 	// Joining: the broker is receiving its copies.
 	Joining MemberState = "joining"
 	Active  MemberState = "active"
-	// Draining: the broker's copies are being moved to other brokers, which also take over as leaders.
+	// Draining: the broker's copies and leaderships are being moved to other brokers.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
 )

@@ -53,7 +53,7 @@ type userDefinition struct {
 type vhostDefinition struct {
 	Name string `json:"name"`
 	vhostRequest
-	// Metadata repeats the fields above, because some RabbitMQ releases use only this field.
+	// Metadata repeats the fields of vhostRequest, because some RabbitMQ releases use only Metadata.
 	Metadata *vhostRequest `json:"metadata,omitempty"`
 }
 

@@ -12,8 +12,8 @@ import (
 )
 
 // manyQueues is the number of queues at which it becomes too slow to fetch every queue's current
-// counts. With that many queues, the list is sorted by the latest samples. The queues on the
-// requested page still show current counts.
+// counts. With that many queues, the list is sorted by samples: the counts that were last recorded
+// for each queue. The queues on the requested page still show current counts.
 const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and
@@ -32,7 +32,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		return true
 	}
 	key := queueOrder(by.path)
-	if key == nil && attended { // The attention filter needs samples, so fall back to an order that samples support.
+	if key == nil && attended { // The filter for queues that need attention uses samples, so sort by a sampled field instead.
 		key = queueOrder([]string{"attention"})
 	}
 	if key == nil {

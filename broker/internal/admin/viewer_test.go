@@ -20,8 +20,8 @@ const (
 	notObject  = "User not authorised to access object"
 )
 
-// withPeople returns a fake with an additional user for each tag. Of these users, only "mgmt" and
-// "none" have permissions, both in the vhost "/".
+// withPeople returns a fake source with an additional user for each tag. Of these users, only the
+// two named "mgmt" and "none" have permissions, both in the vhost "/".
 func withPeople() *fakeSource {
 	f := newFake()
 	for name, tag := range map[string]string{

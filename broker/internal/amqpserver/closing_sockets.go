@@ -9,13 +9,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/sockets"
 )
 
-// closingSockets holds the sockets of connections after close-ok. Like RabbitMQ, the broker lets
-// the client close the socket, for two reasons. First, the client library amqp091-go reports an
-// error if the broker closes the socket first. Second, closing a socket with unread input resets
-// the TCP connection, and the client may lose the last frames.
+// closingSockets holds the sockets of connections that have reached connection.close-ok. Like
+// RabbitMQ, the broker lets the client close the socket, for two reasons. First, the client library
+// amqp091-go reports an error if the broker closes the socket first. Second, closing a socket with
+// unread input resets the TCP connection, and the client may lose the last frames.
 //
-// A socket stays here for at most closeTimeout, whatever the client sends. While the socket is
-// here, the connection's memory is already freed, and the connection no longer counts as open.
+// A socket stays in this set for at most closeTimeout, whatever the client sends. During that time
+// the connection's memory is already freed, and the connection no longer counts as open.
 type closingSockets struct {
 	slots *slots.Slots
 	limit *sockets.Limit // counts these sockets
@@ -33,8 +33,8 @@ func newClosingSockets(slots *slots.Slots, limit *sockets.Limit) *closingSockets
 	return s
 }
 
-// add takes over a socket. It discards what the client sends until the client closes its end or
-// closeTimeout is over, and then closes the socket.
+// add takes over a socket. It discards the client's input until the client closes its end or
+// closeTimeout has passed, and then closes the socket.
 func (s *closingSockets) add(socket net.Conn) {
 	s.mu.Lock()
 	if s.mu.closed {

@@ -72,10 +72,10 @@ func TestDisconnectDuringAlarmReleasesChannels(t *testing.T) {
 		if g.closed > 0 {
 			t.Fatal("the channel was closed before the server noticed that the client had left")
 		}
-		left.outbox.clientHasLeft() // hungUp doesn't work on a pipe.
+		left.outbox.clientHasLeft() // Report the disconnect by hand, because hungUp can't detect it on a pipe.
 		synctest.Wait()
 		if g.closed != 1 || g.count("a line") != 1 {
-			t.Errorf("during the alarm %d channels closed and %d messages arrived, want 1 and 1", g.closed, g.count("a line"))
+			t.Errorf("during the alarm, %d channels were closed and %d messages arrived, want 1 and 1", g.closed, g.count("a line"))
 		}
 		<-time.After(time.Minute)
 		s.Block("")

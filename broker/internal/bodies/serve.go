@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// pieceBytes is the maximum number of body bytes in one piece.
+	// pieceBytes is the maximum number of body bytes in one piece (one message of a fetch response).
 	pieceBytes = 512 << 10
-	// roomPoll is how often a sender checks whether a busy link has room again.
+	// roomPoll is how often a sender checks whether a busy link can accept data again.
 	roomPoll = 2 * time.Millisecond
 )
 
-// Serve answers another broker's fetch. It reads the disk and waits for the link on a
-// goroutine of its own.
+// Serve answers another broker's request to fetch message bodies. A separate goroutine reads the
+// disk and waits until the link can accept the data.
 func (s *Source) Serve(to string, m *gateway.Message) {
 	s.Spawn(func() {
 		select {

@@ -17,8 +17,8 @@ import (
 )
 
 // election drives a group's elector (package elect) alongside the group's raft node. After each
-// round of the group's loop, it passes raft's state to the elector and carries out the elector's
-// actions. The group's loop owns the election.
+// round of the group's loop, the election passes raft's state to the elector and carries out the
+// elector's actions. The group's loop owns the election.
 type election struct {
 	cluster *Cluster
 	group   entry.GroupID
@@ -38,21 +38,21 @@ type election struct {
 	leader string
 	term   uint64
 
-	// voters is the list of voters last passed to the elector. Below it are raft's count of membership
-	// changes at that time, and the last membership change that this broker proposed.
+	// voters is the list of voters last passed to the elector. The last two fields of this block are
+	// raft's count of membership changes at that time, and this broker's latest proposed change.
 	voters   []string
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
-	// The first field is the version of the members and the layout that was last passed to the
-	// elector. stableAt is the latest version that needed no membership change.
+	// Both fields identify a version of raft's members and of the cluster's layout. The first is the
+	// version last passed to the elector. stableAt is the latest one that needed no membership change.
 	told, stableAt membershipVersion
 	// votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop last became quiescent. The counter below it is the number of
-	// ticks for which this copy has lagged behind a quiescent leader.
+	// quiescentAt is when the loop last became quiescent (idle). The next field counts the ticks for
+	// which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
@@ -103,7 +103,7 @@ func (e *election) AfterRound(ticked bool) {
 		return
 	}
 	now := e.loop.Now()
-	if e.alone { // Start a new elector: the old one would count the standalone period as silence.
+	if e.alone { // Start a new elector: the old one would take the standalone period for a silent leader.
 		e.alone = false
 		if err := e.newElector(now); err != nil {
 			e.cluster.Broker.Fail(err)
@@ -227,8 +227,8 @@ const (
 
 // oldestWrite returns the time at which the log began to wait for the current write, or zero if no
 // write is in progress. Electors consider the disk hung once elect.DefaultHang has passed since that
-// time. If the disk has been slow recently, oldestWrite returns a later time to allow longer writes,
-// because a new leader would not make an overloaded disk faster.
+// time. If the disk has been slow recently, oldestWrite returns a later time, so that a write may
+// take longer. The reason is that electing a new leader would not make an overloaded disk faster.
 func (c *Cluster) oldestWrite() time.Time {
 	since, slowest, ok := c.Log.Pending()
 	if !ok {
@@ -237,7 +237,8 @@ func (c *Cluster) oldestWrite() time.Time {
 	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
 }
 
-// KeepsCopy reports whether this broker will keep its copy of a group. Any goroutine may call it.
+// KeepsCopy reports whether this broker will keep its copy of a group. Any goroutine may call
+// KeepsCopy.
 func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
 		return true
@@ -247,7 +248,7 @@ func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 }
 
 // IsVoter reports whether this broker's copy of a group is a voter. A new copy is not a voter until
-// it has caught up. Any goroutine may call it.
+// it has caught up. Any goroutine may call IsVoter.
 func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	e := c.elections.Get(g)
 	return g >= entry.Volatile || e != nil && e.votes.Load()

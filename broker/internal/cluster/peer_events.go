@@ -18,7 +18,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case trusted:
 		c.welcome(name)
 	case known == 0:
-		// This broker has lost its own data. Only the topology knows whether the peer was admitted.
+		// This broker has lost its own data, so it needs the topology to tell whether the peer was admitted.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	default:
 		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
@@ -70,7 +70,7 @@ func (c *Cluster) PeerDown(name string) {
 		})
 	}
 	if c.Lives(name) {
-		c.suspendSessions(name) // Leadership will be transferred, and the peer's clients keep their deliveries.
+		c.suspendSessions(name) // The peer is alive: leadership will be transferred, and its clients keep their deliveries.
 	} else {
 		for _, t := range c.Servers.All() {
 			t.OnLoop(func() { t.BrokerLost(name) })
@@ -84,13 +84,13 @@ func (c *Cluster) PeerDown(name string) {
 	c.Broker.OnPeerDown(name)
 }
 
-// Links that break within linksBreakWithin of each other count as breaking simultaneously, even if
-// the first link recovers before the last one breaks.
+// linksBreakWithin is the longest time between two link failures that count as simultaneous. They
+// count so even if the first link recovers before the last one breaks.
 const linksBreakWithin = time.Second
 
-// allLinksBroke reports whether every link to another broker was down within the last
-// linksBreakWithin. For a broker in a virtual machine that was paused and resumed, this is the only
-// sign of the pause.
+// allLinksBroke reports whether every link to another broker was down at some time in the last
+// second (linksBreakWithin). For a broker in a virtual machine that was paused and resumed, this is
+// the only sign of the pause.
 func (c *Cluster) allLinksBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
 		return time.Since(c.peers.get(name).since) > linksBreakWithin
@@ -148,14 +148,16 @@ func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 	}
 }
 
-// suspendSessions stops deliveries from local groups to a broker's gateways until they resume.
+// suspendSessions stops deliveries from local groups to the named broker's gateways, until those
+// gateways resume their sessions.
 func (c *Cluster) suspendSessions(name string) {
 	for _, t := range c.Servers.All() {
 		t.OnLoop(func() { t.LinkBroken(name) })
 	}
 }
 
-// resumeGateways makes the local gateways resend their state for the groups that a broker leads.
+// resumeGateways makes the local gateways resend their state for the groups that the named broker
+// leads.
 func (c *Cluster) resumeGateways(name string) {
 	c.announceStatus(name)
 	c.Broker.OnPeerUp()

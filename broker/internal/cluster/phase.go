@@ -20,10 +20,10 @@ const (
 // startTimeout is how long a starting broker waits for others that may be alive.
 const startTimeout = 3 * time.Second
 
-// AllRestarting reports whether the whole cluster is restarting, so that no broker serves clients. It
-// waits up to startTimeout for every other broker to announce PhaseStarts after applying the
-// topology's entry at index. If a broker stays silent, the result is false, because that broker may
-// be alive and have clients.
+// AllRestarting reports whether the whole cluster is restarting, which means that no broker serves
+// clients. It waits up to startTimeout for every other broker to apply the topology's entry at the
+// given index and then announce PhaseStarts. If a broker stays silent, the result is false, because
+// that broker may be alive and have clients.
 func (c *Cluster) AllRestarting(ctx context.Context, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

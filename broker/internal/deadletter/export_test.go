@@ -5,7 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// AwaitBlocked returns once a backlog is blocked because the group's window is full.
+// AwaitBlocked returns once a backlog of dead letters is blocked because the group's window (the
+// limit on submissions in flight) is full.
 func (w *Worker) AwaitBlocked(g entry.GroupID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -23,14 +24,14 @@ func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
 	}
 }
 
-// Link is a function that acts as a gateway.Remote. It always has room, and is called with each
-// message.
+// Link is a function that acts as a gateway.Remote. The link is never full, and the function is
+// called with each message that is sent.
 type Link func(*gateway.Message) bool
 
 func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
 func (Link) Room(string, int) bool                              { return true }
 
-// FromLeader passes a message to a gateway, as if it came from the gateway's current leader.
+// FromLeader passes a message to a gateway, as if the gateway's current leader had sent the message.
 func FromLeader(w *gateway.Client, m *gateway.Message) {
 	_, m.Term = w.Known()
 	w.Receive(w.Leader(), m)

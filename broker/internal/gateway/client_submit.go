@@ -27,12 +27,12 @@ type Submission struct {
 	Done func(raftgroup.Outcome)
 	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
 	// holds acks, or if no client will be told the outcome. WantsConfirm is set if the submission holds
-	// publishes that must be nacked at the timeout, even with NoTimeout.
+	// publishes that must be nacked when the timeout expires, even if NoTimeout is set.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
 	MayLinger, MayWait bool
 
-	// weak is set if Quorum needs fewer copies than a commit.
+	// weak is set if Quorum is a weak quorum: one that needs fewer copies than a commit does.
 	weak bool
 	// finished is set if Done was already called, because the weak quorum was reached or the
 	// timeout expired. The submission is still kept until it is applied, so that a new leader gets it.
@@ -60,8 +60,8 @@ func (s *Submission) complete(o raftgroup.Outcome) {
 	}
 }
 
-// Submit sends a submission to the group; submissions keep the order of the calls. Done is called
-// with the result, even if the leader changes meanwhile.
+// Submit sends a submission to the group. Submissions are sent in the order of the calls. The
+// callback s.Done is called with the result, even if the leader changes meanwhile.
 func (c *Client) Submit(s *Submission) {
 	c.mu.Lock()
 	err := c.mu.err
@@ -74,7 +74,8 @@ func (c *Client) Submit(s *Submission) {
 	}
 }
 
-// submitLocked numbers, records and sends a submission. REQUIRES: mu held, not stopped.
+// submitLocked numbers a submission, records it and sends it. REQUIRES: mu held, and the Client is
+// not stopped.
 func (c *Client) submitLocked(s *Submission) {
 	c.mu.lastSeq++
 	s.seq, s.since = c.mu.lastSeq, c.Now()
@@ -102,8 +103,8 @@ func (c *Client) toLeader(m *Message) {
 	}
 }
 
-// fits reports whether a message may be sent now. Only submissions wait for room, because only they
-// can fill a link. REQUIRES: mu held.
+// fits reports whether a message may be sent now. Only submissions wait for room on the link,
+// because no other kind of message can fill a link. REQUIRES: mu held.
 func (c *Client) fits(m *Message) bool {
 	return m.Kind != MsgSubmit || c.mu.leader == c.Self || c.Remote.Room(c.mu.leader, len(m.SubmittedOps()))
 }
@@ -161,8 +162,8 @@ func (c *Client) weaklyConfirmed(term, seq uint64) {
 	}
 }
 
-// submission returns the pending submission seq. It returns nil if there is none, or if term is not
-// the current term. REQUIRES: mu held.
+// submission returns the pending submission with the given sequence number. It returns nil if there
+// is none, or if the given term is not the current term. REQUIRES: mu held.
 func (c *Client) submission(term, seq uint64) *Submission {
 	if term != c.mu.term || seq < c.mu.firstSeq || seq-c.mu.firstSeq >= uint64(len(c.mu.unconfirmed)) {
 		return nil

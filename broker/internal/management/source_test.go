@@ -38,7 +38,7 @@ func TestLagIsNeverBelowZero(t *testing.T) {
 	}
 }
 
-// Regression test: putting a permission for an unknown user returned 201 if the leader died before
+// Regression test: a PUT of a permission for an unknown user returned 201 if the leader died before
 // reporting the result.
 func TestLostResultIsDerivedFromState(t *testing.T) {
 	state := topology.New()

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// publisher is the user name under which groups deduplicate moved messages, regardless of which
-	// user moves them.
+	// publisher is the user name that groups use to deduplicate moved messages. It is the same
+	// whichever user moves the messages.
 	publisher = "mirrormq move"
 	// sequences is the number of message ids that share one producer name. It is less
 	// than a group's deduplication window.
@@ -48,11 +48,11 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	if l.to == nil || l.to.ID == from.ID || l.to.Exclusive {
 		return nil
 	}
-	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death; the names are too long for a delivery.
+	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death header; its names are too long for a delivery.
 		return nil
 	}
 	if p.Headers != nil {
-		queueargs.MarkDeaths(p.Headers) // Moving a message counts as republishing, so dead-lettering it again is not a cycle.
+		queueargs.MarkDeaths(p.Headers) // A move counts as a new publish, so dead-lettering the message again is not a cycle.
 		l.properties = p.Append(nil)
 	}
 	l.properties = entry.WithBCC(l.properties, c.BCC)

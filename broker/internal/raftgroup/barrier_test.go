@@ -35,7 +35,7 @@ func TestALeaderStepsDownAfterALongPauseBeforeAnythingElse(t *testing.T) {
 	}
 }
 
-// A pause can begin in the middle of a round, too.
+// A pause of the process can also begin in the middle of a round (one iteration of the loop).
 func TestNothingIsConfirmedAfterAPauseWithinARound(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.submit(1, atLeader, true)
@@ -45,8 +45,9 @@ func TestNothingIsConfirmedAfterAPauseWithinARound(t *testing.T) {
 	u.expect("1 not leader")
 }
 
-// A paused leader may have been deposed without knowing. Until a majority confirms its leadership, it
-// must neither deliver messages nor confirm publishes at a quorum below the majority.
+// A paused leader may have been deposed without knowing it. Until a majority confirms its
+// leadership, it must not deliver messages, and must not confirm publishes whose ack quorum is less
+// than a majority.
 func TestALeaderSubmitsABarrierAfterAPause(t *testing.T) {
 	u := newLoopUnderTest(t, Config{Clustered: true})
 	u.submit(1, atLeader, true)

@@ -97,7 +97,7 @@ func (s *receiver) next() ([]message, error) {
 	}
 }
 
-// run waits for the group's earlier transfer to end, then receives this one.
+// run waits for the group's earlier transfer to end, then receives this transfer.
 func (s *receiver) run(earlier *receiver) {
 	defer close(s.done)
 	if earlier != nil {
@@ -177,9 +177,10 @@ func (s *receiver) handle(m message) (over bool, err error) {
 	}
 }
 
-// answerOffer asks raft whether this mirror needs the checkpoint, and sends the answer to the leader.
-// The answer also carries the commit index in the mirror's log. The leader skips the bodies up to
-// that index, because the mirror has applied those entries and keeps the ones that are still in use.
+// answerOffer asks raft whether this mirror needs the offered checkpoint, and sends the answer to
+// the leader. The answer also carries the commit index in the mirror's log. The leader skips the
+// message bodies up to that index, because the mirror has applied those entries and still has every
+// entry that is in use.
 func (s *receiver) answerOffer() (needed bool, err error) {
 	type outcome struct {
 		needed bool
@@ -207,8 +208,8 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	return o.needed, nil
 }
 
-// writeEntries hands entries to the log. It frees their space in the link's window only when they are
-// on disk, so that the leader sends no faster than the disk writes.
+// writeEntries hands entries to the log. It frees their space in the link's flow-control window only
+// when they are on disk, so that the leader sends no faster than the disk writes.
 func (s *receiver) writeEntries(m message) error {
 	entries, err := parseEntries(m.rest)
 	if err != nil {
@@ -275,7 +276,7 @@ func (s *receiver) install(members replicate.Members, adopt func()) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for {
-		// Ignore cancellation: once the loop has the request, it may adopt the checkpoint.
+		// Ignore cancellation: once the group's loop has the request, the loop may adopt the checkpoint.
 		o, err := raftgroup.Ask(context.WithoutCancel(s.context), s.replica.loop, func() outcome {
 			adopted, err := s.replica.checkpoints.Install(s.replica.loop, s.at, members, adopt, written)
 			return outcome{adopted, err}
@@ -297,8 +298,8 @@ func (s *receiver) install(members replicate.Members, adopt func()) error {
 	}
 }
 
-// persist writes the checkpoint to the log. If a crash interrupts it, the group restarts in its
-// state from before the transfer.
+// persist writes the checkpoint to the log. If a crash interrupts the write, the group restarts in
+// the state that it had before the transfer.
 func (s *receiver) persist(written chan struct{}) error {
 	k := s.replica.checkpoints
 	content, err := s.file.content()
@@ -317,7 +318,8 @@ func (s *receiver) persist(written chan struct{}) error {
 }
 
 // reply sends an answer to the leader. While the link is full, reply retries for as long as the
-// leader waits. Any other failure breaks the link, and so also ends the transfer at the leader.
+// leader waits for the answer. Any other failure breaks the link, and a broken link also ends the
+// transfer at the leader.
 func (s *receiver) reply(kind messageKind, payload []byte) {
 	head := appendHead(nil, kind, s.id, s.group)
 	waits, cancel := context.WithTimeout(s.transfers.Context, installTimeout)

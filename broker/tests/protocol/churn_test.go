@@ -45,10 +45,11 @@ func (l *ledger) confirm(body string) {
 	l.confirmed[body] = true
 }
 
-// TestChurnLosesAndDoublesNothing publishes to queues of several groups. Meanwhile the consumers do
-// everything that AMQP allows: they ack one or many, requeue, recover, cancel, close the channel and
-// drop the connection. In the end every confirmed message must have been acked exactly once.
-func TestChurnLosesAndDoublesNothing(t *testing.T) {
+// TestChurnLosesAndDuplicatesNoMessages publishes to queues of several groups. Meanwhile the
+// consumers do everything that AMQP allows: they ack one or many deliveries, requeue, recover,
+// cancel, close the channel and drop the connection. In the end every confirmed message must have
+// been acked exactly once.
+func TestChurnLosesAndDuplicatesNoMessages(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	if s := testSeed; s != 0 {
@@ -216,9 +217,9 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 	}
 }
 
-// endConsumer disconnects in one of several ways. It first makes sure that its acks have arrived.
-// An ack in flight on a dropped connection may or may not count, which would make the expected
-// result unknown.
+// endConsumer disconnects in one of several ways. It first makes sure that the consumer's acks have
+// arrived. The broker may or may not apply an ack that is in flight when the connection drops, so
+// the test could not know which result to expect.
 func endConsumer(c *amqp091.Connection, ch *amqp091.Channel, random *rand.Rand) error {
 	if err := ch.Qos(1, 0, false); err != nil {
 		return err

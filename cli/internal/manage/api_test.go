@@ -74,7 +74,7 @@ func TestAbsentRatesAreNotShownAsNumbers(t *testing.T) {
 	for name, want := range map[string]string{"status": "Rates unknown", "queues": " - 7 "} {
 		got := strings.Join(strings.Fields(clitest.Run(t, "", name, "--api", api).Want(t, exit.OK).Stdout), " ")
 		if !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %q", name, got, want)
+			t.Errorf("the command %s printed %s, want the output to contain %q", name, got, want)
 		}
 	}
 }

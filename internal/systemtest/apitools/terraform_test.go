@@ -11,13 +11,14 @@ import (
 	"github.com/terraform-providers/terraform-provider-rabbitmq/rabbitmq"
 )
 
-// object is a part of a configuration.
+// object is a part of a Terraform configuration.
 type object = map[string]any
 
 // block wraps an object as a nested block.
 func block(o object) []any { return []any{o} }
 
-// resources are created in this order and deleted in reverse.
+// resources lists the Terraform resources. The test creates them in this order and deletes them in
+// reverse order.
 var resources = []struct {
 	kind    string
 	config  object
@@ -44,7 +45,8 @@ var resources = []struct {
 	})}, nil},
 }
 
-// The provider's own functions create each resource, read it by id alone, update it and delete it.
+// The test calls the Terraform provider's own functions to create each resource, read it by id
+// alone, update it and delete it.
 func TestTerraformManagesTheBroker(t *testing.T) {
 	provider := rabbitmq.Provider()
 	endpoint := os.Getenv("HTTP_URL")

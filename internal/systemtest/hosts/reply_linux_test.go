@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// A reply queue exists only on its owner's broker. So no other broker can take the queue over when the
-// link between the owner's broker and the responder's broker is cut.
-func TestRepliesArriveThoughTheLinkToTheirQueueIsCut(t *testing.T) {
+// A reply queue exists only on the broker that its owner is connected to. So no other broker can take
+// the queue over when the link between that broker and the responder's broker is cut.
+func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b := start(t, 3)
 	b.must(base.Sleep(t.Context(), meets))
 	owner, err := b.cluster.Brokers[2].Dial(amqp.Config{})

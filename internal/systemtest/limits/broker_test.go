@@ -31,7 +31,7 @@ type broker struct {
 	crowded    bool // true while all cases of TestCases run at once
 }
 
-// build makes the program once for all tests.
+// build builds the mirrormq binary once for all tests.
 func build(t *testing.T) string {
 	t.Helper()
 	if given := os.Getenv("MIRRORMQ"); given != "" {
@@ -86,7 +86,7 @@ func launch(t *testing.T, binary string, bytes int64, files int, name string, ar
 	}()
 	go func() {
 		if err := b.cage.watch(b.command.Process, b.ended); err != nil {
-			t.Error(err) // Calling t here is safe: the test does not end before the broker does.
+			t.Error(err) // Calling t.Error here is safe: the test does not end before the broker does.
 		}
 	}()
 	t.Cleanup(func() { b.stop(t) })

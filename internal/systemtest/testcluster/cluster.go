@@ -31,15 +31,15 @@ type Config struct {
 	Args    []string // added to each broker's command line
 	// If Alone is set, one standalone broker starts. Others can join it after POST /api/cluster/open.
 	Alone bool
-	// Direct connects the brokers without wires, the proxies in this process that normally carry their
-	// traffic. Cut then has no effect.
+	// Direct connects the brokers without wires. A wire is a proxy in this process that normally
+	// carries the traffic between two brokers. Without wires, Cut has no effect.
 	Direct bool
 	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
 	// wires.
 	Hosts []Host
 	// Serve, if set, returns each broker's name and whole command line, instead of the defaults.
 	Serve func(broker int) (name string, args []string)
-	// Launched, if set, is called once all processes run, before Start waits for them to be ready.
+	// Launched, if set, is called when all processes have started, before Start waits for readiness.
 	Launched func(context.Context, *Cluster) error
 	// User and Password are the clients' credentials. Default: guest.
 	User, Password string
@@ -168,8 +168,9 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove permanently removes b from the cluster, and waits until b's process has exited. The request
-// goes to the broker in the last argument. Afterwards, b's clients have no broker to connect to.
+// Remove permanently removes b from the cluster, and waits until b's process has exited. It sends
+// the request to the broker given as the last argument. Afterwards, b's clients have no broker to
+// connect to.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -209,7 +210,7 @@ func (c *Cluster) Problems() []string {
 	for _, b := range c.Brokers {
 		text, err := os.ReadFile(b.Output)
 		if err != nil {
-			continue // It never started.
+			continue // The broker never started.
 		}
 		if at := strings.Index(string(text), "WARNING: DATA RACE"); at >= 0 {
 			problems = append(problems, b.Name+": "+string(text[at:min(at+4000, len(text))]))
@@ -358,8 +359,9 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 	return q, err
 }
 
-// Leader waits until a queue's group has a leader, and returns it. If several brokers claim to lead,
-// Leader returns the one with the highest term. It does not ask the brokers given as extra arguments.
+// Leader waits until a queue's group has a leader, and returns that broker. If several brokers
+// claim to lead, Leader returns the one with the highest term. The optional last arguments are
+// brokers that Leader does not ask.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

@@ -41,7 +41,7 @@ type backlog struct {
 	size     int
 }
 
-func (b backlog) String() string { return fmt.Sprintf("%d of %d bytes", b.messages, b.size) }
+func (b backlog) String() string { return fmt.Sprintf("%d messages of %d bytes", b.messages, b.size) }
 
 // awaitRoom skips a measurement if the machine has too little disk space or memory for four brokers
 // with this backlog.
@@ -54,7 +54,7 @@ func (b backlog) awaitRoom(t *testing.T, dir string) {
 	disk := int64(b.messages)*int64(2*b.size+diskEach)*4 + spareRoom
 	memory := int64(b.messages)*memoryEach*4 + spareRoom
 	if free < disk || machine.Memory() < memory {
-		t.Skipf("skipped: needs %s of disk and %s of memory, and has %s and %s", bytesize.Format(disk), bytesize.Format(memory), bytesize.Format(free), bytesize.Format(machine.Memory()))
+		t.Skipf("skipped: the test needs %s of disk and %s of memory, but the machine has %s and %s", bytesize.Format(disk), bytesize.Format(memory), bytesize.Format(free), bytesize.Format(machine.Memory()))
 	}
 }
 
@@ -64,7 +64,7 @@ func (b backlog) awaitRoom(t *testing.T, dir string) {
 // with the whole backlog. The test fails on lost or duplicated messages, but never because of timings.
 func TestMeasureJoining(t *testing.T) {
 	if !*joinTimes {
-		t.Skip("skipped: measures with -join-times (make joining)")
+		t.Skip("skipped: this measurement runs only with -join-times (make joining)")
 	}
 	for _, b := range []backlog{{0, 1024}, {1_000_000, 1024}, {1_000_000, 100}, {10_000_000, 100}} {
 		t.Run(b.String(), func(t *testing.T) {
@@ -138,8 +138,8 @@ func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 	return took, idle, meanwhile
 }
 
-// measureStart restarts a broker. It returns the time until the broker serves again, and its live
-// heap after garbage collection.
+// measureStart restarts a broker. It returns the time until the broker serves again, and the size of
+// the broker's live heap after garbage collection.
 func (r *run) measureStart(b *Broker) (took time.Duration, memory int64) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, joinTime)

@@ -10,10 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// session is a test's own channel, separate from the Load's clients.
+// session is a test's own AMQP channel, separate from the clients that generate the load.
 type session struct {
 	*amqp.Channel
-	// The channel "blocked" receives connection.blocked and connection.unblocked.
+	// blocked receives the notifications connection.blocked and connection.unblocked.
 	blocked chan amqp.Blocking
 }
 

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Authority signs a test's certificates. They are valid for an hour, and their files
+// Authority signs a test's certificates. The certificates are valid for an hour, and their files
 // are deleted after the test.
 type Authority struct {
 	CAFile string // the path of the authority's own certificate, in PEM format
@@ -30,7 +30,7 @@ type Authority struct {
 	serial int64 // the last serial number issued
 }
 
-// Certificate is a certificate and its key, as PEM files and for crypto/tls.
+// Certificate is a certificate and its key, both as PEM files and as a value for crypto/tls.
 type Certificate struct {
 	CertFile, KeyFile string
 	TLS               tls.Certificate
