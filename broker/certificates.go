@@ -19,8 +19,8 @@ func (s certificateSources) all() []*certificates.Source {
 }
 
 // openCertificates reads all certificate files. On an error, it still returns the sources that it
-// could read. The argument returns the hosts of the cluster's current members; it is passed on as
-// certificates.Config.Joined.
+// could read. The given function returns the hosts of the cluster's current members, and is passed
+// on as certificates.Config.Joined.
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
 	if c.TLSCert != "" {
@@ -76,9 +76,9 @@ func (b *Broker) ReloadCertificates() error {
 }
 
 // Reload applies the settings that can change at run time: changed certificate files and
-// c.ClusterSecret. It ignores the rest of c. The broker then accepts both the old and the new
-// secret, and logs in with the old one until it restarts. On error the previous certificates stay
-// in use.
+// c.ClusterSecret. It ignores the rest of c. After a change of the secret, the broker accepts both
+// the old and the new secret, and logs in to other brokers with the old one until it restarts.
+// On error the previous certificates stay in use.
 func (b *Broker) Reload(c Config) error {
 	err := b.ReloadCertificates()
 	if !b.cluster.Alone() {

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// move asks for a copy of a group to move to another broker. If the copies are then spread
+// move requests that a copy of a group be moved to another broker. If the copies are then spread
 // unevenly, the brokers move the copy back.
 func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	members := by.broker.layout.Members()
@@ -43,7 +43,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	})
 }
 
-// changeMembers requests a change of the members with a timeout, as an operator would.
+// changeMembers requests a change of the member list, with a timeout, as an operator would.
 func (p *simProcess) changeMembers(change func(*topology.Members) (*topology.Members, error)) {
 	go func() {
 		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)

@@ -38,7 +38,7 @@ type writer struct {
 	commitOnly   []*group // groups for which this batch changes only the commit index of the hard state
 
 	synced          bool // everything that was written is synced
-	syncedRecordDue bool // the newest segment was synced, and no record of kindSynced says so yet
+	syncedRecordDue bool // the newest segment was synced, but no kindSynced record has been written for that sync yet
 	mustSync        bool // the batch has something that must be synced at once
 	lastSync        time.Time
 	idle            idleDetector
@@ -48,13 +48,13 @@ type writer struct {
 type staged struct {
 	record
 	segment uint32
-	old     place // previous place of a rewritten record
+	old     place // if compaction rewrites the record: its previous place in the log
 }
 
 // task is work that the compactor or a checkpoint gives to the writer.
 type task struct {
 	rewritten []liveRecord
-	front     *segment     // if set, the segments before this segment are dropped
+	front     *segment     // if set: the oldest segment to keep; all earlier segments are dropped
 	run       func() error // if set: called once all earlier appends are durable
 	done      chan<- error // capacity 1
 }
@@ -127,8 +127,8 @@ func (w *writer) run() {
 	}
 }
 
-// commitAll commits items in batches of bounded size. The task t joins the first batch. But if t.run
-// is set, the task runs after the last batch.
+// commitAll commits items in batches of bounded size. The task t is written with the first batch,
+// unless t.run is set: such a task runs after the last batch.
 func (w *writer) commitAll(items []item, t *task) {
 	for len(items) > 0 {
 		if t == nil {
@@ -156,9 +156,9 @@ func (w *writer) commitAll(items []item, t *task) {
 }
 
 // stall returns the next task, or nil if there is none. While disk usage is above the limit that
-// compaction enforces, stall waits until a task arrives, usage falls below that limit, or maxStall
-// has passed. This slows appends down without ever stopping them, so compaction keeps up with any
-// rate of appends.
+// compaction enforces, the call blocks until a task arrives, usage falls below that limit, or
+// maxStall has passed. This slows appends down without ever stopping them, so compaction keeps up
+// with any rate of appends.
 func (w *writer) stall() *task {
 	m := w.log.compactor
 	if !m.overBound.Load() {
@@ -231,8 +231,8 @@ func (w *writer) commit(items []item, t *task) {
 	}
 }
 
-// stage encodes a batch. The entries that compaction copies must come before the appends. An append
-// may discard a conflicting entry, and a copy written after that append would restore the entry.
+// stage encodes a batch. The entries that compaction copies must come before the appends, because an
+// append may discard a conflicting entry. A copy written after that append would restore the entry.
 func (w *writer) stage(items []item, t *task) error {
 	if t != nil {
 		w.stageTask(t)
@@ -370,7 +370,7 @@ func (w *writer) hardBefore(id uint32) []*group {
 	return groups
 }
 
-// add appends a record to the batch. If a record of kindSynced is due, add appends that one first.
+// add appends a record to the batch. If a kindSynced record is due, that record is appended first.
 func (w *writer) add(r record, payload []byte, old place) {
 	if len(w.staged) == 0 && w.synced && w.syncedRecordDue {
 		w.syncedRecordDue = false

@@ -91,7 +91,7 @@ func TestForgetRecentKeepsUnappliedEntries(t *testing.T) {
 	}
 	c.exchange(t)
 	if leader.node.ForgetRecent() || leader.log.reads != 0 {
-		t.Errorf("want nothing left to forget and no reads from the log; %d entries were read", leader.log.reads)
+		t.Errorf("the ring still has entries to evict, or the log was read (%d entries); want neither", leader.log.reads)
 	}
 }
 

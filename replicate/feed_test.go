@@ -63,7 +63,7 @@ func TestLaggingMirrorIsServedByFeeder(t *testing.T) {
 		}
 		c.tick(t)
 		if read := c[0].log.reads; read > f.served {
-			t.Fatalf("%d entries were read on the owner's loop, want 0", read-f.served)
+			t.Fatalf("the leader read %d entries itself instead of through the Feeder, want 0", read-f.served)
 		}
 		f.serve(c[0])
 		for _, feed := range c[0].node.storage.feeds {

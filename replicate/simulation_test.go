@@ -19,8 +19,8 @@ func anyQuorum(size int) plan {
 	return plan{quorums: []Quorum{QuorumLeader, 2, QuorumMajority, Quorum(size/2 + 2), QuorumAll}[:min(size+1, 5)]}
 }
 
-// smallQuorum returns a plan that confirms most entries on two disks of five. Its election rounds wait
-// for enough members to make that quorum safe.
+// smallQuorum returns a plan that confirms most entries once two of five disks have them. Its
+// election rounds wait for enough members to make that quorum safe.
 func smallQuorum() plan { return plan{quorums: []Quorum{2, 2, QuorumMajority}, held: true, needed: 4} }
 
 func play(t *testing.T, size, runs, steps int, p plan) {
@@ -58,8 +58,8 @@ func TestQuorumTwoOfFiveKeepsEntriesWithSafeguards(t *testing.T) {
 	play(t, 5, *simRuns, *simSteps, smallQuorum())
 }
 
-// The safeguards for small quorums are necessary: if either one is off, some seed soon loses a
-// confirmed entry. (A script in testdata shows that fences are necessary too.)
+// Small quorums need two safeguards, which the cases below turn off in turn. Without either one, some
+// seed soon loses a confirmed entry. (A script in testdata shows that fences are necessary too.)
 func TestQuorumTwoOfFiveLosesEntriesWithoutSafeguards(t *testing.T) {
 	for name, spoil := range map[string]func(*plan){
 		"when rounds wait only for a majority": func(p *plan) { p.impatient = true },

@@ -9,11 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// storage is raft's view of a group's log; it implements raft.Storage. It answers from
-// memory (terms, Ring) and reads the log only for entries that have left the Ring. It
-// includes entries that were handed to the log and are not durable yet. That is safe:
-// raft takes such entries from its own unstable log, and asks the storage only for entries
-// whose write has completed.
+// storage is raft's view of a group's log; it implements raft.Storage. It answers from memory (the
+// entries' terms and the Ring), and reads the log only for entries that have left the Ring. The view
+// includes entries that were handed to the log and are not durable yet. That is safe: raft takes
+// such entries from its own unstable log, and asks the storage only for entries whose write has
+// completed.
 type storage struct {
 	group   entry.GroupID
 	log     Log
@@ -22,8 +22,8 @@ type storage struct {
 	state   HardState
 	members Members
 
-	// pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
-	// paced. Only reads for mirrors that are far behind are paced (rate-limited): see feed.go.
+	// pacedUpTo returns the last index up to which a read that starts at lo is paced (rate-limited), or
+	// 0 if the read is not paced. Only reads for mirrors that are far behind are paced: see feed.go.
 	pacedUpTo func(lo uint64) (upto uint64)
 	feeder    Feeder
 	feeds     feeds
@@ -101,9 +101,9 @@ func take(entry func(uint64) *raftpb.Entry, lo, hi, maxSize uint64) (entries []*
 	return entries, size
 }
 
-// toRaft converts entries that the log returned from index lo on, after checking that
-// they are the expected ones. If a checkpoint was made during the read, toRaft adopts
-// the new floor.
+// toRaft converts entries that the log returned from index lo on, after checking that they are the
+// expected ones. If a checkpoint was made during the read, toRaft adopts the checkpoint's position
+// as the new floor.
 func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, error) {
 	if err != nil {
 		if floor, _ := s.log.Bounds(s.group); floor.Index > s.terms.floor().Index {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// idle returns a report with the given CPU percentage and memory without clients, and twice as much
-// with clients. If percent is 0, the usage is unknown.
+// idle returns a report of an idle broker. Without clients, the broker uses the given CPU percentage
+// and memory; with clients, it uses twice as much. A percentage of 0 means that the usage is unknown.
 func idle(broker string, percent, mib int64) Report {
 	r := Report{Broker: broker, Scenario: "idle", Brokers: 3, Connections: 5, Queues: 7, Written: -1, Fsyncs: -1, Allocations: -1}
 	if percent > 0 {

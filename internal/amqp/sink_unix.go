@@ -36,7 +36,7 @@ func (s *rawSink) write(b []byte, slot Slot) (int, error) {
 		err := s.raw.Write(s.try)
 		if s.full {
 			s.full = false
-			slot.Begin() // Begin may block, so it is not called in tryWrite, where it would also block Close.
+			slot.Begin() // Begin may block. It is not called in tryWrite, because blocking there would also block Close.
 		}
 		if err == nil {
 			err = s.err

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Detours. While the route between two brokers is cut, a third broker relays their frames. The
-// relay, which both ends can reach, only forwards. A link's sequence numbers, acks and credit are end
-// to end, so losses on a detour are detected like any others.
+// Detours. While the route between two brokers is cut, a third broker that both can reach relays
+// their frames. This relay only forwards the frames. A link's sequence numbers, acks and credit work
+// end to end, so losses on a detour are detected like any other losses.
 //
 // Brokers periodically send each other small frames called hellos. A hello says whether its sender
 // has recently received a direct hello from the recipient. Each end thus knows whether both
@@ -31,17 +31,18 @@ const (
 	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
 	// dialed about once a second.
 	firstDetourAfter = 2 * time.Second
-	// searchEvery limits the relayed hellos to a peer that is down: one of every searchEvery hellos is relayed.
+	// searchEvery limits the hellos that are relayed to a peer that is down: only one hello in
+	// searchEvery is relayed.
 	searchEvery = 5
 )
 
 // peerPath chooses the path to a peer. It reads no clock: its methods take the time as an argument.
 type peerPath struct {
-	heard  time.Time             // last direct hello
-	mutual time.Time             // last mutual hello: a direct hello in which the peer reports hearing this broker directly
+	heard  time.Time             // time of the last direct hello
+	mutual time.Time             // time of the last mutual hello: a direct hello in which the peer reports that it hears this broker directly
 	since  time.Time             // start of the current unbroken series of mutual hellos
-	by     [maxBrokers]time.Time // by broker number: last hello relayed by that broker
-	others time.Time             // first relayed hello since the last mutual one, or zero
+	by     [maxBrokers]time.Time // for each broker number, the time of the last hello that this relay forwarded
+	others time.Time             // time of the first relayed hello since the last mutual hello, or zero
 	paused time.Time             // the end of this process's last pause
 	via    uint8                 // the current relay, or noDetour
 }
@@ -53,7 +54,7 @@ func newPath(now time.Time) *peerPath {
 }
 
 // hello records a hello from the peer. The second argument is the broker that relayed the hello, or
-// noDetour. hearsUs is true if the peer hears this broker directly.
+// noDetour. The third argument is true if the peer hears this broker directly.
 func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {

@@ -2,7 +2,7 @@
 //
 // A message passes through many goroutines, each of which wakes the next. While a processor is
 // idle, Go's scheduler wakes a thread at each handoff. That thread finds the work already done and
-// sleeps again. This costs a system call on each side, and takes CPU time from other programs. With
+// sleeps again. This costs both threads a system call, and takes CPU time from other programs. With
 // one processor, the goroutines run one after another on the same thread. For messages that arrive
 // one at a time, the wake-ups were a fifth of the confirm latency.
 //

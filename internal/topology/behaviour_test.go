@@ -100,7 +100,7 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 		{nil, T{"x-queue-type": "quorum"}, "x-queue-type", "received the value 'quorum' of type 'longstr' but current is none"},
 		{nil, T{"x-unknown": "1"}, "", ""},
 		{T{"x-unknown": "1"}, T{"x-unknown": int32(1)}, "", ""},
-		{nil, T{"x-delivery-limit": int32(1)}, "", ""}, // classic queues don't compare it
+		{nil, T{"x-delivery-limit": int32(1)}, "", ""}, // Classic queues don't compare this argument.
 		{T{"x-queue-type": "quorum"}, T{"x-queue-type": "quorum", "x-delivery-limit": int32(1)}, "x-delivery-limit",
 			"received the value '1' of type 'signedint' but current is none"},
 		{T{"x-queue-type": "quorum"}, T{"x-queue-type": "quorum", "x-max-priority": int32(1)}, "", ""},

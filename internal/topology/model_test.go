@@ -87,7 +87,7 @@ func (m *model) declareQueue(q Queue) Code {
 	return OK
 }
 
-// removeBindings removes each binding for which the function "gone" returns true. It then
+// removeBindings removes each binding for which the given function returns true. It then
 // recursively removes auto-delete exchanges that have lost their last binding.
 func (m *model) removeBindings(gone func(Binding) bool) {
 	removed := false
@@ -461,7 +461,7 @@ func drawStep(t *rapid.T, m *model) step {
 }
 
 // twins holds three things that must agree: a state, a second state that is occasionally restored
-// from its checkpoint, and the model.
+// from a checkpoint, and the model.
 type twins struct {
 	state, restored *State
 	model           *model
@@ -501,7 +501,7 @@ func (w *twins) batch(t *rapid.T) {
 	var want []expectation
 	for range rapid.IntRange(1, 3).Draw(t, "submissions") {
 		session := entry.SessionID(rapid.IntRange(1, 3).Draw(t, "session"))
-		// Most sequences are new, some with a gap. A few are duplicates.
+		// Most sequence numbers are new, and some of these leave a gap. A few are duplicates.
 		sequence := w.model.sessions[session] + rapid.SampledFrom([]uint64{1, 1, 1, 1, 2, 5, 0}).Draw(t, "ahead")
 		last, heard := w.model.sessions[session]
 		e := expectation{session: session, duplicate: heard && last >= sequence}

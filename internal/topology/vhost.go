@@ -19,7 +19,7 @@ type vhost struct {
 	limits    Limits
 	// parameters holds the JSON values that tools and plugins store.
 	parameters map[parameterKey]string
-	size       int64 // memory of the contents, without predeclared exchanges; see State.Size
+	size       int64 // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 }
 
 func newVhost(v Vhost) *vhost {

@@ -25,8 +25,8 @@ var errEvicted = errors.New("client has left, and a new one needs its place")
 // latePublishes accepts publishes that arrive after a connection's channels are closed, on channels
 // that use neither confirms nor transactions. If such publishes were dropped, the client could not
 // find out. There are two cases: the broker closes a connection whose client is not at fault, or the
-// client closed its socket while reading was paused. In both cases, the client published while it
-// saw an open connection. Owned by the reader.
+// client closed its socket while the broker had paused reading. In both cases, the client published
+// while it saw an open connection. Only the connection's reader uses this type.
 type latePublishes struct {
 	channels map[uint16]*channel
 	bytes    int
@@ -59,7 +59,7 @@ func (l *latePublishes) drop(ch *channel) {
 }
 
 // take handles a frame if it is part of a publish on a retained channel. An error can't be reported
-// to the client, so on an error take just drops the channel.
+// to the client, so any error just causes the channel to be dropped.
 func (l *latePublishes) take(f amqp.Frame, bounded bool) {
 	ch := l.channels[f.Channel]
 	if ch == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// The handler of the AMQP method class.method is named classMethod: for example, basicNack handles
-// basic.nack.
+// A handler is named after the AMQP class and method that it handles: for example, basicNack
+// handles basic.nack.
 
 // frame handles one frame of an open channel. On error it also returns the method that failed.
 // Publishes and acks are parsed in place, without an allocation.

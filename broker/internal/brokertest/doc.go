@@ -1,10 +1,10 @@
 // Package brokertest starts brokers and clusters in a test's process, and drives them through the
 // public Go API, AMQP and HTTP. Tests import it as bt.
 //
-//	StartBroker, StartCluster   brokers on free loopback ports, stopped when the test ends
+//	StartBroker, StartCluster   start brokers on free loopback ports, and stop them when the test ends
 //	Raw                         an AMQP client that sends and expects single frames
 //	Client                      an amqp091-go channel that fails the test on any error
-//	Request, Get                the HTTP API
+//	Request, Get                call the HTTP API
 //	Eventually                  waits for a condition
 //
 // The packages in broker/tests use nothing else. The tests in broker itself also inject faults and

@@ -19,8 +19,8 @@ var ErrRemoved = errors.New("this broker was removed from its cluster: to join a
 // IsMember reports whether this broker is a member of the cluster.
 func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.Names(), c.Layout.self) }
 
-// HasRemovedMember reports whether the topology's raft group still contains a removed broker. While it does,
-// no other broker is removed, because every vote may be needed.
+// HasRemovedMember reports whether the topology's raft group still contains a removed broker. As
+// long as that is true, no other broker is removed, because every vote may be needed.
 func HasRemovedMember(m *topology.Members, raft replicate.Members) bool {
 	return slices.ContainsFunc(slices.Concat(raft.Voters, raft.Learners), func(id uint64) bool {
 		b := m.OwnerOf(id)
@@ -53,7 +53,7 @@ func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, er
 			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
 		}
 		if b.State == topology.Joining && !leaves {
-			return fmt.Errorf("%s has yet to join: there is nothing to drain", name)
+			return fmt.Errorf("%s has not joined yet: there is nothing to drain", name)
 		}
 		b.State, b.Leaves = topology.Draining, b.Leaves || leaves
 		return nil
@@ -89,7 +89,8 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 }
 
 // Resize returns the member list with new numbers of copies and queue groups, or nil if nothing
-// changes. An argument of 0 keeps the current number. See WithGroups for the parameter named "up".
+// changes. An argument of 0 keeps the current number. The callback reports whether a broker is
+// reachable; see WithGroups.
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {

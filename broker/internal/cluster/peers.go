@@ -28,12 +28,12 @@ type peer struct {
 	state peerState
 	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// The flag below is true if the peer's raft messages show that it joined with its current data,
-	// while the local member list still has an earlier broker of that name.
+	// joined is true if the peer's raft messages show that it joined with its current data, while
+	// the local member list still has an earlier broker of that name.
 	joined bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
-	// The time below is when MsgWiped was last sent to the peer.
+	// notified is the time at which MsgWiped was last sent to the peer.
 	notified time.Time
 	// level is the highest format level that the peer can read, as announced on its current connection.
 	level uint64
@@ -118,7 +118,7 @@ func (p *peers) down(name string) {
 	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, p.now(), 0
 }
 
-// admit trusts the wiped brokers that are among the members now, and returns them.
+// admit marks as trusted the wiped brokers that have become members again, and returns their names.
 func (p *peers) admit(m replicate.Members) (admitted []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,8 +132,8 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	return admitted
 }
 
-// hearsJoined reports whether the raft id proves that a peer, which seemed to be wiped, has in fact
-// joined with its current data. If so, it sets peer.joined.
+// hearsJoined reports whether the raft id proves that a seemingly wiped peer has in fact joined with
+// its current data. If so, it sets peer.joined.
 func (p *peers) hearsJoined(name string, id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,8 +173,8 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// names returns the members for which match returns true, ordered by broker number. The second
-// argument of match is true for this broker.
+// names returns the members for which the given function returns true, ordered by broker number.
+// That function's second argument is true for this broker.
 func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -79,7 +79,7 @@ func (c *Client) forgetClosed(id queue.ChannelID) bool {
 	return true
 }
 
-// HasChannels reports whether a channel may still have messages of the group.
+// HasChannels reports whether any channel may still hold unacked messages from the Client's group.
 func (c *Client) HasChannels() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

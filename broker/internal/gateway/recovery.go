@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// RecoveryTimeout is how long a new leader waits for a silent broker's session to
-	// resume, before it delivers messages that the session may hold.
+	// RecoveryTimeout is how long a new leader waits for a silent broker's session to resume. After
+	// that time, the leader delivers messages even if the session may still hold them.
 	RecoveryTimeout = 700 * time.Millisecond
-	// SuspectTimeout replaces RecoveryTimeout for a previous leader that fell silent.
+	// SuspectTimeout replaces RecoveryTimeout when the silent broker is the previous leader.
 	SuspectTimeout = 100 * time.Millisecond
 	// A broker counts as alive, however slow it is, if it was heard from within AliveTime. The leader
 	// waits up to MaxRecoveryTimeout for such a broker's session. An election starts only after the old
@@ -92,9 +92,9 @@ func (srv *Server) awaitingSessions() bool {
 	return len(r.awaited) > 0
 }
 
-// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions that the log
-// lists have resumed. Until then a missing session may belong to such a broker: a leader that
-// restarts and is re-elected may not have reached every live broker yet.
+// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions recorded in
+// the log have resumed. Until then, a missing session may belong to such a broker, because a leader
+// that restarts and is re-elected may not have reached every live broker yet.
 func (srv *Server) giveUpNeverReached() {
 	r := &srv.recovery
 	if len(r.neverReached) == 0 || !srv.handler.AllSessionsKnown() {

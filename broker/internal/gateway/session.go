@@ -20,7 +20,8 @@ type Session struct {
 	local  *Client // nil if the Client is on another broker
 
 	state sessionState
-	// suspendedUntil is when a suspended session is dismissed, zero if it is not suspended.
+	// suspendedUntil is the time at which a suspended session will be dismissed. It is zero if the
+	// session is not suspended.
 	suspendedUntil time.Time
 	// closed is set when another session replaces this one, when the session is dismissed, and
 	// when this broker no longer leads.
@@ -28,8 +29,9 @@ type Session struct {
 
 	greeting uint64     // the number of the Client's MsgHello, which the answer to MsgResumed repeats
 	backlog  []*Message // messages received in the states "applying" and "contesting"
-	// claims holds the Messages that are deferred while the session resumes. The first Message claims
-	// deliveries that may have gone to other consumers. All later Messages for the Handler follow it.
+	// claims holds the Messages that are deferred while the session resumes. The first of them is a
+	// claim: it refers to deliveries that may have gone to other consumers. All later Messages for the
+	// Handler are queued behind it.
 	claims []*Message
 	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
@@ -54,7 +56,7 @@ const (
 // Broker returns the name of the broker that the session belongs to.
 func (s *Session) Broker() string { return s.broker }
 
-// ID identifies the run of the broker's process.
+// ID identifies one run of the Client's broker, from the start of the process to its exit.
 func (s *Session) ID() entry.SessionID { return s.id }
 
 // IsLocal reports whether the session's Client is on this broker.
@@ -92,8 +94,8 @@ func (s *Session) serve(m *Message) {
 	case MsgResumed:
 		s.state, s.greeting = applying, m.greeting()
 		if m.paused() {
-			// The Client was paused and asks which messages its channels still own. Only the current
-			// leader can answer, so commit an entry to prove leadership.
+			// The Client's process was paused, and the Client asks which messages its channels still own.
+			// Only the current leader can answer, so commit an entry to prove leadership.
 			srv.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 		}
 		srv.loop.After(s.finishResume)
@@ -147,8 +149,8 @@ func (s *Session) finishResume() {
 }
 
 // isClaim reports whether m must wait until the other sessions have resumed. That is the case if an
-// earlier leader dismissed this session and may have delivered its messages to other consumers,
-// whose acks may still be in flight.
+// earlier leader dismissed this session and may have delivered the session's unacked messages to
+// other consumers. The acks of those consumers may still be in flight.
 func (s *Session) isClaim(m *Message) bool {
 	return s.state != ready && (len(s.claims) > 0 || len(m.Ranges) > 0 && s.server.handler.MayBeReassigned(s.id))
 }
@@ -181,8 +183,8 @@ func (s *Session) Reply(call, reply *Message) {
 	s.Send(reply)
 }
 
-// Deliver sends deliveries, and attaches the results of this round so far. These are mostly the results
-// of the acks that made room for the deliveries.
+// Deliver sends deliveries, and attaches the submission results that this round has collected so
+// far. These are mostly the results of the acks that made room for the deliveries.
 func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
 	s.Send(NewDeliver(deliveries, bodies, s.results))
 	s.results = s.results[:0]

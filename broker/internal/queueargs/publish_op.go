@@ -18,8 +18,8 @@ func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties
 	return entry.AppendContentHead(appendEnqueue(ops, queues, visible, size), exchange, key, properties)
 }
 
-// appendEnqueue appends an enqueue op with the priority and expiration from properties. The caller
-// appends the content, which has size bytes.
+// appendEnqueue appends an enqueue op with the priority and expiration from the message's
+// properties. The caller appends the content; the last argument is its size in bytes.
 func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
 	if priority := properties.Priority(); priority > 0 {
 		ops = queue.AppendPriority(ops, priority)

@@ -36,8 +36,8 @@ func TestRepeatedRejectionSkipsReassignedMessages(t *testing.T) {
 	if taken := worker.taken; len(taken) != 1 || len(taken[0].Ranges) != 1 || taken[0].Ranges[0] != (entry.Range{First: 2, Last: 3}) {
 		t.Errorf("the worker got %d jobs, want one with messages 2 and 3", len(taken))
 	}
-	// b2 reports the messages as unacked until they are dead-lettered. It loses only the message that
-	// b1 now holds.
+	// b2 reports messages 2 and 3 as unacked until they are dead-lettered. It loses only message 1,
+	// which b1 now holds.
 	b2.resets()
 	b2.returns()
 	if !b2.Unacked(b2.holder, linkQueue).Has(3) || b2.Unacked(b2.holder, linkQueue).Has(1) {
@@ -177,7 +177,8 @@ func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 	}
 }
 
-// Deaths must not be logged below format level 2, because release 0.2.0 can't read a logged death.
+// A death is the log's record that a message is being dead-lettered. Deaths must not be logged
+// below format level 2, because version 0.2.0 can't read them.
 func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	u.config.DeadLetters = &deadLetterLog{}
@@ -192,8 +193,9 @@ func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 	}
 }
 
-// Target queues drop dead letters up to the settled sequence, even if the next leader publishes them.
-// So that sequence must not pass a dead message that is still in its queue.
+// A target queue drops any dead letter whose sequence number is at most the settled sequence, even
+// if the next leader publishes it. So the settled sequence must not advance past a dead message
+// that is still in its source queue.
 func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}

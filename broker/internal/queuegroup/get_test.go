@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: a get kept proposing a higher high-water mark after the leader could no longer log
-// anything.
+// Regression: a basic.get kept proposing a higher high-water mark after the leader could no longer
+// log anything.
 func TestGetStopsRetryingWhenLeaderFails(t *testing.T) {
 	for name, end := range map[string]func(groupUnderTest){
 		"the leader stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },

@@ -6,21 +6,21 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// quorumWait is an applied submission whose ack quorum needs more copies than the commit
-// did.
+// quorumWait is an applied submission that still waits for its ack quorum, because that quorum
+// needs more copies than the commit needed.
 type quorumWait struct {
 	proposal
 	outcome Outcome
 	since   time.Time
 }
 
-// quorumQueue has the waits for one quorum, in the order of their entries.
+// quorumQueue holds the submissions that wait for one quorum, in the order of their entries.
 type quorumQueue struct {
 	quorum  replicate.Quorum
 	waiting []quorumWait
 }
 
-// quorumWaits has a queue for each quorum that was ever waited for.
+// quorumWaits holds one quorumQueue for each quorum that any submission has waited for.
 type quorumWaits []quorumQueue
 
 func (qs quorumWaits) len() (n int) {

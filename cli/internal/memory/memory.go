@@ -6,8 +6,8 @@
 // return most of its memory to the system. Follow samples allocations while the program is busy,
 // and forces a collection once the program is quiet. Follow then sleeps until Go's next collection.
 //
-//	governor.go  when memory is given back
-//	limit.go     Go's memory limit, derived from the control group's limit
+//	governor.go  decides when to release memory
+//	limit.go     derives Go's memory limit from the control group's limit
 package memory
 
 import (

@@ -36,9 +36,9 @@ func session(ctx context.Context, url string) (*amqp.Connection, *amqp.Channel, 
 	return connection, channel, nil
 }
 
-// publish sends numbered messages, with a confirm window, until the connection breaks or ctx ends. The
-// argument "next" is the first sequence number, and the result is the first unused one. It never
-// resends a message, so any duplicate comes from the broker.
+// publish sends numbered messages, with a confirm window, until the connection breaks or ctx ends.
+// It starts at the given sequence number, and returns the first unused number. It never resends a
+// message, so any duplicate comes from the broker.
 func publish(ctx context.Context, url string, l *ledger, publisher uint32, next uint64, size func() int) uint64 {
 	connection, channel, err := session(ctx, url)
 	if err != nil {
@@ -79,9 +79,9 @@ func publish(ctx context.Context, url string, l *ledger, publisher uint32, next 
 	return next
 }
 
-// consume acks its deliveries. After every few acks it publishes a marker message, whose confirm
-// proves that the earlier acks are synced. It returns when the connection breaks, ctx ends, or nothing
-// arrives for the duration "idle" (0 means no limit).
+// consume receives and acks deliveries. After every few acks it publishes a marker message, whose
+// confirm proves that the earlier acks are synced. It returns when the connection breaks, ctx ends,
+// or nothing arrives for the given duration (0 means no limit).
 func consume(ctx context.Context, url string, l *ledger, idle time.Duration) error {
 	connection, channel, err := session(ctx, url)
 	if err != nil {

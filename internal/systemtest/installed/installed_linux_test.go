@@ -24,7 +24,8 @@ const (
 	messages      = 1000
 )
 
-// TestThePackageOnThisMachine builds the packages and runs the administrator's test with them.
+// TestThePackageOnThisMachine builds the packages, and then uses them to run
+// TestAnAdministratorInstallsUpdatesAndRemoves.
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: run this test with make installed")

@@ -168,7 +168,7 @@ func (r *run) slow(volumes []*volume) Fault {
 	}
 }
 
-// stutter repeatedly freezes and thaws a volume until the channel "stop" is closed.
+// stutter repeatedly freezes and thaws a volume until the given channel is closed.
 func (r *run) stutter(v *volume, stop <-chan struct{}) error {
 	for {
 		select {
