@@ -27,7 +27,7 @@ type simChannel struct {
 	drains    bool
 	closed    bool
 	order     map[string]uint64 // the last message number seen, by consumer, queue and publisher
-	// first maps a consumer's id to the id that it had before its queue moved.
+	// first maps a consumer's id to the id that the consumer had before its queue moved.
 	first map[queue.ConsumerID]queue.ConsumerID
 }
 
@@ -66,7 +66,7 @@ type simConsumer struct {
 	onAttached                  func()
 	former                      []queue.ConsumerID // the consumer's ids in groups that it has not left yet
 	group                       entry.GroupID
-	attached, leaves, cancelled bool // the field "leaves" is true once a cancel was requested
+	attached, leaves, cancelled bool // the second flag is true once a cancel was requested
 	follows                     bool // the consumer is following its queue to the next group
 }
 
@@ -193,7 +193,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 	ch.write()
 }
 
-// write schedules the writing of the oldest deliveries.
+// write schedules the oldest deliveries to be written to the client.
 func (ch *simChannel) write() {
 	if ch.writing || len(ch.unwritten) == 0 {
 		return

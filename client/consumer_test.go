@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// consume runs Consume in the background. The returned function ends it and returns its error.
+// consume runs Consume in the background. The returned function stops Consume and returns its error.
 func consume(t testing.TB, c *client.Client, queue string, config client.ConsumerConfig, handler client.Handler) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -113,7 +113,7 @@ func TestFailedDeliveryIsRetriedThenSettled(t *testing.T) {
 		}
 	}
 	if !dead["fails"] || !dead["panics"] || !dead["rejected"] {
-		t.Errorf("dead letters: %v, want fails, panics and rejected", dead)
+		t.Errorf("dead letters: %v, want the messages 'fails', 'panics' and 'rejected'", dead)
 	}
 	if left := take(t, c, "work"); len(left) != 0 {
 		t.Errorf("BROKEN PROMISE: the queue holds %s, want nothing", bodies(left))
@@ -179,9 +179,9 @@ func TestStoppingConsumerWaitsForHandlers(t *testing.T) {
 	}
 }
 
-// A blocked handler occupies one of the consumer's goroutines. When the consumer stops, the
-// handler's context ends after the time ConsumerConfig.Drain. A handler that ignores its context is
-// abandoned, and its message is requeued.
+// A blocked handler occupies one of the consumer's goroutines. When the consumer stops, it waits
+// for ConsumerConfig.Drain and then cancels the handler's context. A handler that ignores its
+// context is abandoned, and its message is requeued.
 func TestConsumeAbandonsHandlerThatIgnoresCancellation(t *testing.T) {
 	parallel(t)
 	c := setup(t)
@@ -293,7 +293,7 @@ func TestConsumeReportsErrors(t *testing.T) {
 			t.Errorf("Deliveries on a missing queue: %v, want 404", err)
 		}
 	}
-	// Deleting a queue ends its consumers, and they don't redeclare it.
+	// Deleting a queue ends its consumers, and they don't declare the queue again.
 	handled := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	publish(t, c, "q", "x")

@@ -68,7 +68,7 @@ func TestBeatsOmitGroupWithHangingLoop(t *testing.T) {
 	}
 }
 
-// While the whole broker is paused its loops can't call Lead, so they must not count as hanging.
+// While the whole broker is paused, its loops can't call Lead. This must not count as a hanging loop.
 func TestBeatsResumeAfterBrokerPause(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start, Beat{Group: 1, Term: 3})

@@ -16,13 +16,13 @@ import (
 	"testing"
 )
 
-// disk simulates a disk behind Linux' page cache. The cache is a real directory, which every
-// process reads; the disk's content is kept in memory. It behaves as ext4 and XFS do:
+// disk simulates a disk behind the page cache of Linux. The cache is a real directory, which every
+// process reads; the disk's content is kept in memory. The simulation behaves as ext4 and XFS do:
 //   - A write goes to the cache. A sync, or background writeback, writes the dirty pages. A page
 //     that can't be written is still marked clean: one sync fails, and the next sync succeeds
 //     without writing that page.
-//   - If the first write of a page fails, the page reads as zeros after the next boot. Writing it
-//     again does not help, unless the file is first truncated below that page.
+//   - If the first write of a page fails, the page reads as zeros after the next boot. Writing the
+//     page again does not help, unless the file is first truncated to end before that page.
 //   - Creations, removals and renames are durable once their directory is synced, and possibly
 //     earlier.
 //   - After a power failure each dirty page has the old bytes, the new bytes, or some sectors of
@@ -32,11 +32,11 @@ type disk struct {
 
 	mu struct {
 		sync.Mutex
-		// The hook "before" is called before each step with the step's name and path. If it returns an
-		// error, the step fails; a failing sync still marks the pages clean.
+		// This hook is called before each step (a file operation) with the step's name and path. If the
+		// hook returns an error, the step fails; a failing sync still marks the pages clean.
 		before func(step, path string) error
 		cached map[string]*inode // all files, keyed by their path relative to dir
-		named  map[string]*inode // like "cached", but only the durable names
+		named  map[string]*inode // the files whose names are durable, keyed in the same way
 		names  []naming          // directory changes that are not synced yet
 		room   room
 		random *rand.Rand // if set, triggers background writeback at random
@@ -48,7 +48,7 @@ type disk struct {
 type inode struct {
 	clean  []byte       // the content that the kernel regards as written
 	stored []byte       // the content on the disk
-	kept   int          // how many bytes of "stored" have survived truncation
+	kept   int          // how many bytes of the content on the disk have survived truncation
 	places map[int]bool // pages that are allocated on the disk
 	pages  map[int]page
 	failed error  // writeback error, reported by the next sync
@@ -76,12 +76,12 @@ func newInode(b []byte) *inode {
 type room struct {
 	limited bool
 	pages   int
-	// The flag "thin" (thin provisioning) means that the device has less space than the file system
-	// believes. Writes succeed, and syncs fail.
+	// With thin provisioning, the device has less space than the file system believes. Writes
+	// succeed, and syncs fail.
 	thin bool
 }
 
-// naming is a change to a directory. The field "from" is empty for a creation, and the field "to" is
+// naming is a change to a directory. The old path is empty for a creation, and the new path is
 // empty for a removal.
 type naming struct {
 	from, to string
@@ -236,7 +236,7 @@ func (d *disk) take(f *inode, n int) bool {
 	return true
 }
 
-// free deallocates a file's pages, starting at the page number "from". REQUIRES: mu held.
+// free deallocates a file's pages, starting at the given page number. REQUIRES: mu held.
 func (d *disk) free(f *inode, from int) {
 	for n := range f.places {
 		if n >= from {
@@ -317,7 +317,7 @@ func (d *disk) remove(path string) error {
 	})
 }
 
-// replace removes a file from the cache when it loses its name. REQUIRES: mu held.
+// replace removes a file from the cache when the file loses its name. REQUIRES: mu held.
 func (d *disk) replace(path string) {
 	if f := d.mu.cached[path]; f != nil {
 		f.last = d.content(f)
@@ -362,7 +362,7 @@ func (w *cachedWriter) Write(b []byte) (int, error) {
 	return n, errors.Join(failed, err)
 }
 
-// WriteAt runs as the step "write" for segment records, and as "store" for other data.
+// WriteAt runs as a step. The step's name is "write" for segment records and "store" for other data.
 func (w *cachedWriter) WriteAt(b []byte, at int64) (n int, err error) {
 	step := "store"
 	if strings.Contains(w.file.Name(), filepath.Join(segmentsName, "0")) && !bytes.HasPrefix(zeros[:], b) {
@@ -439,9 +439,9 @@ func put(dir, path string, b []byte) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(path), dirPerms), os.WriteFile(path, b, filePerms))
 }
 
-// losePower writes the files that the disk would hold after a power failure to a directory. They
-// have all durable data and, if the argument "random" is not nil, a random part of the unsynced
-// data. REQUIRES: mu held, or the log stopped.
+// losePower fills a directory with the files that the disk would hold after a power failure. The
+// files have all durable data. If a random source is given, they also have a random part of the
+// unsynced data. REQUIRES: mu held, or the log stopped.
 func (d *disk) losePower(t testing.TB, to string, random *rand.Rand) {
 	t.Helper()
 	if err := os.MkdirAll(to, dirPerms); err != nil {

@@ -11,15 +11,15 @@ const (
 // place is the location of an entry's record. It takes 16 bytes; segment 0 means no record.
 type place struct {
 	segment  uint32 // segment.id
-	offset   uint32 // offset of the record; 32 bits suffice, since no record begins after a segment is full
+	offset   uint32 // offset of the record; fits in 32 bits because a full segment gets no new records
 	size     uint32 // size of the record in bytes
 	released bool   // the state machine no longer needs the body
 }
 
 func (p place) same(q place) bool { return p.segment == q.segment && p.offset == q.offset }
 
-// The type index maps the raft indexes of a group's entries to places. Consecutive entries take 16
-// bytes each. It is not safe for concurrent use.
+// index maps the raft indexes of a group's entries to their places. Consecutive entries take 16
+// bytes each. The type is not safe for concurrent use.
 type index struct {
 	chunks map[uint64]*chunk // the key is the entry's index divided by chunkEntries; no chunk is empty
 }
@@ -64,8 +64,8 @@ func (c *chunk) find(slot uint8) *place {
 	return nil
 }
 
-// within appends the indexes in chunk n that have a place and lie in (after, upto], in
-// ascending order.
+// within appends to dst the indexes in chunk n that have a place and lie in the interval
+// (after, upto]. It appends them in ascending order.
 func (x *index) within(dst []uint64, n, after, upto uint64) []uint64 {
 	c := x.chunks[n]
 	if c == nil {

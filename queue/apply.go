@@ -9,12 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Apply applies the committed entry at index and fills fx with its effects.
-// An empty payload is an entry without ops. Indexes ascend; gaps are entries
-// that were not for the state machine (membership changes).
+// Apply applies the committed entry with the given index and fills fx with its effects. An empty
+// payload is an entry without ops. Indexes must ascend. The indexes that are skipped belong to
+// entries that were not for the state machine (membership changes).
 //
-// An error wraps ErrMalformed and means that a leader proposed a malformed op. The ops before it
-// were applied, and the machine must not be used any more.
+// An error wraps ErrMalformed and means that a leader proposed a malformed op. The ops before that
+// op were applied, and the machine must not be used any more.
 func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	if index <= m.applied || index > maxIndex {
 		panic(fmt.Sprintf("queue: entry %d applied after %d", index, m.applied))
@@ -61,7 +61,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	return nil
 }
 
-// accept reports whether a submission is new, and remembers it.
+// accept reports whether a submission is new, and records its sequence number if so.
 func (m *Machine) accept(id entry.SessionID, seq uint64) bool {
 	if id == 0 {
 		return true

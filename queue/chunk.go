@@ -7,7 +7,7 @@ const (
 	minChunk     = 8
 	maxChunk     = 256
 	chunkClasses = 6
-	// poolDepth bounds the spare chunks that a pool keeps of each class.
+	// poolDepth is the maximum number of spare chunks that a pool keeps for each class.
 	poolDepth = 64
 )
 
@@ -34,7 +34,7 @@ func (c *chunk[V]) push(key uint64, v V) {
 	c.live++
 }
 
-// pushLive appends the live keys of another chunk to c. They must be above all keys of c.
+// pushLive appends the live keys of another chunk to c. These keys must be above all keys of c.
 func (c *chunk[V]) pushLive(from *chunk[V]) {
 	var zero V
 	for slot := from.first; slot < len(from.keys); slot++ {

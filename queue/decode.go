@@ -17,8 +17,9 @@ var ErrMalformed = errors.New("queue: malformed")
 
 var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 
-// Op is one decoded op. Only the fields of its kind have a meaning. Slices alias the payload
-// or the decoder's buffer until the next op is read.
+// Op is one decoded op. Only the fields that belong to the op's kind are meaningful; each field's
+// comment lists the kinds that use it. Slices alias the payload or the decoder's buffer until the
+// next op is read.
 type Op struct {
 	Kind     Kind
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
@@ -38,13 +39,13 @@ type Op struct {
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
 	Number   uint64          // Adopt, Depart, Abandon: see queueState.number
 	Cause    Cause           // Die
-	Death    Death           // Die: the first message's death, without At; enqueues: Death.Sequence is 0 unless the message is a dead letter
+	Death    Death           // Die: the first message's death, with At unset; enqueues: Death.Sequence is 0 unless the message is a dead letter
 	settled  uint64          // dead letters: see AppendDeadLetter
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
-	// producer is the producer key of an enqueue with a Sequence: see splitProducer. withoutUser is
-	// the same key minus the user, as version 0.1.0 wrote it. It is nil if the key has no user.
+	// The first field is the producer key of an enqueue that has a Sequence: see splitProducer. The
+	// second is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 }
 
@@ -98,7 +99,7 @@ func (b *Batch) Open(payload []byte) error {
 	return b.Err()
 }
 
-// close releases the payload. It also releases the range buffer if that has grown too large to keep.
+// close releases the payload. It also releases the range buffer if the buffer is too large to keep.
 func (b *Batch) close() {
 	*b = Batch{ranges: b.ranges}
 	if cap(b.ranges) > 1<<16 {

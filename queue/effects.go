@@ -19,7 +19,8 @@ type Effects struct {
 	// Released has the indexes of entries that no message needs any more. It may
 	// include the entry that was just applied.
 	Released []uint64
-	// Settled and Requeued hold the ops' ranges unfiltered, including ids that were already gone.
+	// Settled and Requeued hold the ranges exactly as the ops gave them, including the ids of messages
+	// that were already gone.
 	Settled, Requeued []Change
 	// Purged lists the purges that the entry applied.
 	Purged []Purged
@@ -52,7 +53,7 @@ type Result struct {
 // OpResult is the outcome of one op that has a result.
 type OpResult struct {
 	Op   int  // index of the op in the submission
-	Kind Kind // its kind
+	Kind Kind // the op's kind
 	Code Code
 	// N is the number of messages purged or deleted. With NotEmpty it is the number of messages in
 	// the queue. With TooOld it is the producer's highest sequence.
@@ -68,7 +69,7 @@ const (
 	OK       Code = iota
 	Exists        // Create: the queue exists, and stays as it is
 	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue
-	NotEmpty      // Delete if empty, DeleteEmpty: the queue has messages
+	NotEmpty      // Delete with IfEmpty, DeleteEmpty: the queue has messages
 	TooOld        // enqueue: the producer's sequence is too old to check for a duplicate
 	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message
 )
@@ -102,8 +103,8 @@ type OverflowedMessage struct {
 	Message entry.MessageID
 }
 
-// RelocatedMessage is a message that came from its queue's former group. Message is its id in this
-// group.
+// RelocatedMessage is a message that came from its queue's former group. The field Message holds the
+// message's id in this group.
 type RelocatedMessage struct {
 	Queue   entry.QueueID
 	Message entry.MessageID
@@ -121,7 +122,7 @@ type SequencedPublish struct {
 	Sequence, Highest uint64
 }
 
-// Reset empties fx. It keeps the memory for reuse, unless a large entry has grown it too much.
+// Reset empties fx. It keeps the memory for reuse, unless a large entry has made the slices too large.
 func (fx *Effects) Reset() {
 	const keep = 1 << 16
 	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Relocated) > keep {

@@ -58,7 +58,7 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 			d.DispatchPending(func(Delivery) { given++ })
 			each = float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes per message when all are delivered", each)
-			if given != n || each > 44 { // includes 8 bytes per unacked message
+			if given != n || each > 44 { // The limit includes 8 bytes per unacked message.
 				t.Errorf("%.1f bytes per message with %d delivered, want at most 44 with all delivered", each, given)
 			}
 			runtime.KeepAlive(d)
@@ -100,7 +100,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 			}
 			each := float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes per message", each)
-			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes measures 29
+			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes measures 29 bytes without expiry.
 				t.Errorf("%.1f bytes per message, want at most 45", each)
 			}
 			m = restored(t, m)
@@ -135,7 +135,7 @@ func TestOldMessagesKeepLittleMemory(t *testing.T) {
 	info, _ := m.Queue(1)
 	left := heapInUse() - before
 	t.Logf("%d bytes for %d messages", left, info.Messages)
-	if info.Messages != n/keep || left > 600_000 { // the pools account for 500,000
+	if info.Messages != n/keep || left > 600_000 { // The chunk pools account for 500,000 bytes.
 		t.Errorf("%d bytes are in use for %d messages, want at most 600,000 bytes for 1,000 messages", left, info.Messages)
 	}
 	runtime.KeepAlive(m)

@@ -48,7 +48,7 @@ func (q *queueState) levelForOp(op *Op) *Level {
 	return q.levelFor(op.Priority)
 }
 
-// levelOf returns the level of an id, or the highest level if the id's rank is unknown.
+// levelOf returns the level of an id, or the highest level if the queue has no level for the id's rank.
 func (q *queueState) levelOf(id uint64) *Level {
 	if q.lower == nil {
 		return &q.Level
@@ -108,7 +108,8 @@ func (i *Info) Published() uint64 {
 }
 
 // purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused
-// ids below it. The purge must spare those ranges, because future messages will get ids from them.
+// ids below that id. The purge must spare those ranges, because future messages will get their ids
+// from them.
 func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	upto = q.Last
 	for i := range q.lower {
@@ -122,12 +123,12 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 type dispatchLevel struct {
 	ids           *Level
 	base          uint64 // the id just before the level's first id
-	cursor        uint64 // messages from this id on were never assigned
+	cursor        uint64 // messages with this id or a higher one were never assigned to a consumer
 	delivered     uint64 // the highest id that was delivered
 	redeliverUpTo uint64 // messages up to this id are marked as redelivered: see Dispatcher.Recovered
 
-	reserved uint64 // the high-water mark, including proposed Reserves
-	margin   uint64 // how far the mark should run ahead of deliveries
+	reserved uint64 // the high-water mark, including the Reserve ops that are only proposed
+	margin   uint64 // how far the high-water mark should run ahead of deliveries
 	grownAt  uint64 // the value of dispatchLevel.reserved when the margin last grew
 	low      bool   // the level is listed in Dispatcher.lowLevels
 

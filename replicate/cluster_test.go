@@ -103,7 +103,7 @@ func TestProposeReturnsEntryIndex(t *testing.T) {
 }
 
 // A candidate may win with the other members' votes before its own vote and entries are synced.
-func TestALeaderCountsItsOwnDiskOnlyWhenItIsWritten(t *testing.T) {
+func TestLeaderCountsItsOwnDiskOnlyAfterASync(t *testing.T) {
 	c := newCluster(t, 5, Config{})
 	c.elect(t)
 	second := c[1]
@@ -157,9 +157,9 @@ func appendOfLeader(from, to, term, prevTerm, prevIndex uint64, entries ...Entry
 	return m
 }
 
-// This is Raft's figure 8 (section 5.4.2) for a quorum of two out of five. Entries are written as
-// term/index. Member 5 may hold entry 2/2, which outranks every copy of entry 1/2. So a leader of
-// term 3 must not confirm entry 1/2 until an entry of term 3 is on two disks.
+// This is figure 8 of the Raft paper (section 5.4.2) for a quorum of two out of five. Entries are
+// written as term/index. Member 5 may hold entry 2/2, which wins over every copy of entry 1/2 in an
+// election. So a leader of term 3 must not confirm entry 1/2 until an entry of term 3 is on two disks.
 func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	c := newCluster(t, 5, Config{MaxMessage: 1})
 	one, two, five := c[0], c[1], c[4]
@@ -394,7 +394,7 @@ func TestMirrorsReportsProgress(t *testing.T) {
 	}
 }
 
-// A raft follower would forward the transfer request to its leader.
+// In raft, a follower forwards a transfer request to its leader. A former leader must not do so.
 func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// lazyGroup returns a group of three in which member 1 leads and member 3 is lazy.
+// lazyGroup returns a group of three members. Member 1 leads, and member 3 is lazy: the leader
+// delays the appends that it sends to that member.
 func lazyGroup(t *testing.T) (s *script, leader *member) {
 	seedRaft(t, 1)
 	s = &script{quiet: true}
@@ -57,7 +58,8 @@ func TestDelayedAppendsKeepTheirOrderWhenATickSendsThem(t *testing.T) {
 	}
 }
 
-// Member 2 responds to heartbeats, but its disk completes nothing. So member 3 must not be lazy.
+// Member 2 responds to heartbeats, but its disk completes no write. Commits therefore depend on
+// member 3, so the leader must not delay its appends to member 3.
 func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 	s, leader := lazyGroup(t)
 	pass := func() {
@@ -84,14 +86,14 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 		pass()
 		if st := leader.node.Status(); st.Commit < st.Last.Index {
 			waited++
-			leader.node.SendDelayed() // as the owner does after a short wait
+			leader.node.SendDelayed() // The node's owner calls this after a short wait.
 			pass()
 		}
 		leader.node.Tick()
 		pass()
 	}
 	if waited > 5 {
-		t.Errorf("%d of 100 lone entries waited for SendDelayed, want at most 5", waited)
+		t.Errorf("%d of 100 entries that were proposed one at a time waited for SendDelayed, want at most 5", waited)
 	}
 }
 

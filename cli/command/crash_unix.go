@@ -9,8 +9,8 @@ import (
 )
 
 // abortOnCrash makes the process end with SIGABRT after a panic, a fatal runtime error or a
-// watchdog's signal. By default Go exits with code 2. In this program, code 2 means wrong usage, so
-// a supervisor would not start the broker again.
+// watchdog's signal. By default Go exits with code 2 in these cases. In this program, code 2 means
+// wrong usage, so a supervisor would not start the broker again.
 //
 // The process dumps core only with GOTRACEBACK=crash. A core dump holds messages and secrets, and
 // may fill the data directory's disk. Also, the sockets stay open while the dump is written.

@@ -16,8 +16,8 @@ const (
 )
 
 // RawProperties holds encoded properties: flags and values. Each accessor reads one property
-// without decoding the others, in O(bytes before it), and allocates nothing. The accessors expect
-// input that ParseHeader accepted. They report a malformed property as absent.
+// without decoding the others, in O(bytes before the property), and allocates nothing. The accessors
+// expect input that ParseHeader accepted. They report a malformed property as absent.
 type RawProperties []byte
 
 // Flags returns the flags of the properties that are present.
@@ -86,8 +86,8 @@ func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte
 	return append(dst, p[start+len(old):]...)
 }
 
-// AppendWithReplyTo appends p with reply_to set to name, for direct reply-to. A malformed p is
-// appended unchanged.
+// AppendWithReplyTo appends p to dst, with reply_to set to the given name, for direct reply-to. A
+// malformed p is appended unchanged.
 // REQUIRES: len(name) ≤ 255.
 func (p RawProperties) AppendWithReplyTo(dst []byte, name string) []byte {
 	start, ok := p.offset(FlagReplyTo)
@@ -140,9 +140,9 @@ func (p RawProperties) offset(flag uint16) (int, bool) {
 	return at, true
 }
 
-// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no client
-// sends. RabbitMQ 3.10 rejects them too, except for an unknown flag in bit 1. This method also rejects
-// that flag, because a consumer's library might not tolerate it.
+// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes, which no
+// client sends. RabbitMQ 3.10 rejects them too, but accepts an unknown flag in bit 1. This method
+// rejects even that flag, because a consumer's library might not tolerate it.
 func (p RawProperties) valid() bool {
 	if len(p) < 2 || p.Flags()&^allFlags != 0 {
 		return false

@@ -15,7 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// answering makes brokers answer with their name and the request. n counts the answers.
+// answering returns an option that makes each broker answer with its name and the request. The
+// answers are counted in n.
 func answering(n *atomic.Int64) func(c *Config) {
 	return func(c *Config) {
 		name := c.Name
@@ -55,7 +56,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 		}
 	}
 	if n := answered.Load(); n != 3 {
-		t.Errorf("%d answers to 3 requests, want 3", n)
+		t.Errorf("the brokers gave %d answers to 3 requests, want 3", n)
 	}
 	l, err := net.Listen("tcp", config.Listen)
 	if err != nil {
@@ -67,7 +68,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 	}
 	c.eachPair(func(name string, r *recorder, peer string) {
 		if n := r.count("broken", peer) + r.count("down", peer); n != 0 {
-			t.Errorf("%s lost %s %d times during the requests, want 0", name, peer, n)
+			t.Errorf("%s lost its link to %s %d times during the requests, want 0", name, peer, n)
 		}
 	})
 }
@@ -151,7 +152,7 @@ func TestAskRetriesUntilABrokerAnswers(t *testing.T) {
 	}
 	c.awaitMesh()
 	if n := b1.count("down", "b2") + b1.count("broken", "b2"); n != 0 {
-		t.Errorf("b1 lost b2 %d times, want 0", n)
+		t.Errorf("b1 lost its link to b2 %d times, want 0", n)
 	}
 }
 

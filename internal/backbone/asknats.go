@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// askNATS sends the request through the external servers, which deliver it to one broker.
+// askNATS sends the request through the external NATS servers, which deliver it to one broker.
 func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 	hosts, _ := c.natsHosts() // The URLs were validated.
 	nc, err := nats.Connect(c.NATS, append(c.remoteTLS(), nats.Name("mirrormq "+c.Name+" asks to join"), nats.Timeout(reachTime), nats.NoReconnect())...)

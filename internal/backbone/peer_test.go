@@ -47,8 +47,8 @@ func TestHellosDeterminePeerLiveness(t *testing.T) {
 		},
 		"a peer announces its stop": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"a leave from another epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 6) }, change{}},
-			{"a leave from the current epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 7) }, change{down: true}},
+			{"a leave message from another epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 6) }, change{}},
+			{"a leave message from the current epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 7) }, change{down: true}},
 			{"a late hello", hello(60, 7, true), change{}},
 		},
 		"an unreachable peer": {

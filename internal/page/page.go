@@ -18,7 +18,7 @@ import (
 var built embed.FS
 
 // policy is the Content Security Policy. It forbids the page to load anything from other origins, and
-// forbids other pages to embed it in a frame.
+// forbids other pages to embed this page in a frame.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
 // file is one static file of the page.
@@ -57,7 +57,8 @@ var files = sync.OnceValue(func() map[string]*file {
 	return all
 })
 
-// Handler serves the page's files without authentication, and passes all other requests to next.
+// Handler serves the page's files without authentication, and passes all other requests to the given
+// handler.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f := files()[r.URL.Path]

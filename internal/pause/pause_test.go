@@ -11,7 +11,7 @@ func TestEachPauseIsCountedOnce(t *testing.T) {
 	expect := func(want uint32) {
 		t.Helper()
 		if got := d.Epoch(); got != want {
-			t.Errorf("epoch %d, want %d", got, want)
+			t.Errorf("the epoch is %d, want %d", got, want)
 		}
 	}
 	for range 10 {

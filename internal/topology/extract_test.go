@@ -92,6 +92,6 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 		t.Errorf("the first queue is %+v, want b with one argument and no broker or group", all[0])
 	}
 	if v, _ := whole.Vhost("v"); v.DefaultQueueType != "quorum" || !slices.Equal(whole.User(Guest).Tags, []string{Administrator}) {
-		t.Errorf("vhost %+v; want the default type quorum, and guest still an administrator", v)
+		t.Errorf("the vhost is %+v, want the default queue type quorum; guest must also still be an administrator", v)
 	}
 }

@@ -116,8 +116,9 @@ func (n *topicNode) bare() bool {
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
 // patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the set. Each
-// later word may also lead to it again. To avoid such duplicates, the # nodes are kept in a
-// separate set. Any other node is reached at most once, from its only parent.
+// later word may also lead to that node again, which would add it twice. To avoid such duplicates,
+// the # nodes are kept in a separate set. Any other node is reached at most once, from its only
+// parent.
 func (n *topicNode) match(key []byte, w *walk) {
 	var few, more [16]*topicNode
 	current, following := append(few[:0], n), more[:0]

@@ -12,7 +12,7 @@ import (
 type User struct {
 	Name string
 	// PasswordHash is a salt, followed by the hash of salt and password. RabbitMQ's definitions files
-	// store it in base64. It is empty if the user can't log in with a password.
+	// store this value in base64. It is empty if the user can't log in with a password.
 	PasswordHash []byte
 	Hashing      Hashing
 	Tags         []string
@@ -104,8 +104,8 @@ func everything(user, vhost string) *permission {
 	return &permission{Permission{User: user, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"}, [3]namePattern{all, all, all}}
 }
 
-// errPatternLength is returned for a long expression, because every broker would keep the expression
-// in memory.
+// errPatternLength is returned for an expression that is too long. The length is limited because
+// every broker keeps the expression in memory.
 var errPatternLength = fmt.Errorf("regular expression longer than %d bytes", maxPattern)
 
 // CheckPattern validates the regular expression of a new permission or policy. It also limits the

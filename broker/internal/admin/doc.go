@@ -5,8 +5,8 @@
 // All data comes from a [Source], which the broker implements. The package stores only two things:
 // the samples from which it computes rates, and the totals of other brokers. The Source returns
 // queues, clients and brokers as the structs of package httpapi. It returns users, vhosts and
-// policies as the topology stores them. A "view" is such an object with the derived fields that a
-// response needs.
+// policies in the form in which the topology stores them. A "view" is any of these objects,
+// extended with the derived fields that a response needs.
 //
 // The main files are:
 //
@@ -20,11 +20,11 @@
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
 //	amqp_client.go  requests that run over AMQP, as the requesting user
 //	view_*.go   add rates and derived fields to objects
-//	forward.go  asks other brokers about their clients, and a queue's leader about its messages
+//	forward.go  asks other brokers about their clients, and a queue's leader about the messages
 //	limiter.go  limits concurrent requests and unread responses
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorts lists by a field, and limits responses to the requested fields
-//	rates.go    samples counters and turns them into RabbitMQ's "…_details"
+//	rates.go    samples counters and computes the rates for RabbitMQ's "…_details" fields
 //	peer_totals.go  keeps the cluster's totals from falling when other brokers stop
 //
 // To add a resource to the management API, write a handler and add a line to router.go. The web

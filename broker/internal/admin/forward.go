@@ -26,7 +26,7 @@ func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.EscapedPat
 func pathAndQueryOf(r *http.Request) string { return strings.TrimPrefix(r.URL.RequestURI(), apiPrefix) }
 
 // forwardToOwner answers a request for an object that this broker lacks. It first locates the
-// object with a GET, so that a change goes to only one broker.
+// object with a GET, so that a request that changes the object goes to only one broker.
 func (s *Server) forwardToOwner(w http.ResponseWriter, r *http.Request) {
 	path := pathAndQueryOf(r)
 	changes := r.Method != http.MethodGet && r.Method != http.MethodHead
@@ -67,7 +67,7 @@ func writeRaw(w http.ResponseWriter, status int, body []byte) {
 // that clients gave to their connections.
 const clientNames = "client_names"
 
-// givenNames lists the JSON paths of client-provided names in views.
+// givenNames lists the JSON paths at which the API's objects hold client-provided names.
 var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
 // writeAll is like writeList, but merges the items of all brokers. The last arguments are the JSON

@@ -30,7 +30,7 @@ func brokersOf() (b1 *Server, fakes []*fakeSource) {
 	return servers["b1"], fakes
 }
 
-func TestResponsesNameUnresponsiveBroker(t *testing.T) {
+func TestResponsesListTheUnresponsiveBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	overview := func() httpapi.Overview { return get[httpapi.Overview](t, s, "/api/overview") }
 	if o := overview(); o.MessageStats.Publish.Total != 30 || o.ObjectTotals.Connections != 3 || o.ObjectTotals.Consumers != 6 || len(o.Brokers) != 3 {
@@ -98,7 +98,7 @@ func TestConsumersAreCountedOnce(t *testing.T) {
 	r := request("GET", "/api/overview")
 	r.SetBasicAuth("app", "secret")
 	if o := decoded[httpapi.Overview](t, serve(s, r)); want == 0 || o.ObjectTotals.Consumers != want {
-		t.Errorf("%d consumers, want %d", o.ObjectTotals.Consumers, want)
+		t.Errorf("the overview counts %d consumers, want %d", o.ObjectTotals.Consumers, want)
 	}
 }
 

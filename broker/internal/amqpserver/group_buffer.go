@@ -32,7 +32,7 @@ type groupBuffer struct {
 }
 
 // groupBuffers holds a connection's buffers. It has a lock because several goroutines use it: the
-// reader, and the goroutines that handle waiting AMQP methods.
+// reader, and the goroutines that handle AMQP methods that have to wait.
 type groupBuffers struct {
 	sync.Mutex
 	byID map[entry.GroupID]*groupBuffer
@@ -90,7 +90,7 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueI
 	b.markDirty()
 }
 
-// confirmTo records the channel and tag for confirming the last publish in b.ops. The sharedConfirm
+// confirmTo records the channel and tag for confirming the last publish in b.ops. The last argument
 // is non-nil if other groups must confirm the publish too.
 //
 // REQUIRES: requireQuorum was called before the publish was appended.

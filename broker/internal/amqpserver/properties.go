@@ -37,8 +37,8 @@ func (c *connection) impersonator() (yes bool) {
 // maxExpiration is ten years in milliseconds, the most that RabbitMQ 3.10 accepts.
 const maxExpiration = 315_360_000_000
 
-// checkExpiration checks that an expiration is a whole number of milliseconds. The error texts copy
-// RabbitMQ's, which contain Erlang terms from string:to_integer.
+// checkExpiration checks that an expiration is a whole number of milliseconds. The error texts are
+// copied from RabbitMQ, where they contain Erlang terms from string:to_integer.
 func checkExpiration(s string) error {
 	digits := len(s)
 	for i, r := range s {

@@ -32,8 +32,8 @@ type workerTest struct {
 	published byte // number of messages so far; also the next message's body
 }
 
-// newWorkerTest starts a worker with the given number of groups, numbered from 1. The function
-// "change" may modify the worker's configuration.
+// newWorkerTest starts a worker with the given number of groups, numbered from 1. The last argument,
+// if not nil, is a function that may modify the worker's configuration.
 func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadletter.Config)) *workerTest {
 	u := &workerTest{t: t, groups: make(map[entry.GroupID]*queuegroup.Group), gateways: make(map[entry.GroupID]*gateway.Client)}
 	u.topology.state = topology.New()
@@ -128,7 +128,7 @@ func deadTo(name string) amqp.Table {
 }
 
 // reject publishes a message to a queue of group 1 and rejects the message. It returns once the
-// leader has the rejection. The channel "done" is closed when the gateway learns that the message
+// leader has the rejection. The returned channel is closed when the gateway learns that the message
 // is dead-lettered.
 func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 	u.t.Helper()

@@ -11,9 +11,9 @@ func (c *Client) Receive(from string, m *Message) {
 	}
 	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
 		// The leader sent this message before it got the latest MsgHello, and will take back any
-		// deliveries in it. Example: the answer to a MsgGet is in flight while the Client sends a new
-		// MsgHello and repeats the call, so the leader answers twice. If the first answer ended the call,
-		// the delivery in the second answer would reach no client.
+		// deliveries in the message. Example: the answer to a MsgGet is in flight while the Client sends a
+		// new MsgHello and repeats the call, so the leader answers twice. If the Client accepted the first
+		// answer and ended the call, the delivery in the second answer would reach no client.
 		//
 		// Results of submissions remain valid. Dropping them would delay their confirms until the session
 		// has resumed.
@@ -26,7 +26,7 @@ func (c *Client) Receive(from string, m *Message) {
 		if c.mu.state != disconnected { // If the link has broken, ignore the answer: a new MsgHello follows.
 			c.mu.state = greeting
 			if m.greeting() == c.mu.greetings {
-				// Allow for the next answer to be as slow as this one.
+				// Set the timeout so that the next answer may be as slow as this answer was.
 				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
 			}
 		}
@@ -78,7 +78,7 @@ func (c *Client) takeResults(term uint64, results []Result) {
 	}
 }
 
-// Client.answered removes and returns the call that m answers. It returns nil if that call was
+// answered removes and returns the call that m answers. It returns nil if that call was
 // withdrawn. REQUIRES: mu held.
 func (c *Client) answered(m *Message) *call {
 	w := c.mu.calls.all[m.Call]
@@ -93,8 +93,8 @@ func (c *Client) answered(m *Message) *call {
 	return w
 }
 
-// deliver passes deliveries to their connections, batching adjacent ones for the same connection.
-// REQUIRES: mu held. deliver unlocks it.
+// deliver passes deliveries to their connections. Adjacent deliveries for the same connection are
+// passed as one batch. REQUIRES: mu held. deliver unlocks mu.
 func (c *Client) deliver(m *Message) {
 	type part struct {
 		to         *Receiver

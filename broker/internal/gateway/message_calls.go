@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file has the constructors and readers of a Client's calls, each followed by its reply.
-// NewReply answers the calls that have no reply constructor of their own. Client.Call adds the call's
-// number to the request, and Session.Reply copies that number to the reply.
+// This file has the functions that build and read the messages of a Client's calls. The functions
+// for each request are followed by the functions for its reply. If a call has no reply constructor
+// of its own, NewReply builds the reply. Client.Call adds the call's number to the request, and
+// Session.Reply copies that number to the reply.
 
 var (
 	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
@@ -55,10 +56,10 @@ func (m *Message) Err() error {
 	return errorsByCode[m.code]
 }
 
-// NewAttach attaches a consumer. uncredited is the number of its deliveries that are not yet written
-// to the socket. The argument held lists the consumer's unacked messages or, for a no-ack consumer,
-// its unwritten messages. A resuming Client sends MsgAttach with Call 0, and gets MsgCancelled if
-// the attach fails.
+// NewAttach attaches a consumer. The second argument is the number of the consumer's deliveries that
+// are not yet written to the socket. The third lists the consumer's unacked messages or, for a no-ack
+// consumer, its unwritten messages. When a Client resumes its session, it sends MsgAttach with the
+// call number 0, and gets MsgCancelled if the attach fails.
 func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
@@ -66,8 +67,8 @@ func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 // Uncredited reads a MsgAttach.
 func (m *Message) Uncredited() int { return int(m.n) }
 
-// NewAttachReply carries a consumer's precedence. The leader also sends this reply, with Call 0,
-// when the precedence changes.
+// NewAttachReply carries a consumer's precedence. The leader also sends this reply, with the call
+// number 0, when the precedence changes.
 func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
 	m := NewReply(err)
 	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
@@ -119,7 +120,7 @@ func NewAwaitDeadLetters(q entry.QueueID) *Message {
 // NewPurge removes a queue's ready messages.
 func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
 
-// NewDelete deletes a queue. deadLettered is true if a MsgAwaitDeadLetters was already answered.
+// NewDelete deletes a queue. The last flag is true if a MsgAwaitDeadLetters was already answered.
 func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
 	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
 }
@@ -152,8 +153,8 @@ func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
-// NewAdopt asks for the ops with which another group takes over queues. The queues get a new number
-// in that group: see QueueCounts.Number.
+// NewAdopt asks for the ops that another group needs to take over the given queues. The queues get a
+// new number in that group: see QueueCounts.Number.
 func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }

@@ -16,7 +16,7 @@ type fakeListener struct {
 
 func (l fakeListener) Addr() net.Addr { return &l.address }
 
-func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
+func TestBrokerAdvertisesTheAddressesThatClientsCanReach(t *testing.T) {
 	type flags struct{ AMQP, AMQPS, AdvertiseAMQP, AdvertiseAMQPS, Backbone string }
 	for _, c := range []struct {
 		what   string

@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is the MirrorMQ version.
+// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. The second argument is the
+// version of MirrorMQ.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
 	// The last argument has a metric name prefix for each scope that the path serves.

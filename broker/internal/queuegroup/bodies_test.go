@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// If a delivery includes its body, the consumer's broker does not read its copy of the group. That
-// copy therefore need not learn of the commit at once.
+// If a delivery includes its body, the consumer's broker does not read the body from its own copy of
+// the group. The leader therefore need not notify that copy of the commit at once.
 func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -51,7 +51,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 				t.Errorf("the delivery carried %d bytes of body; body included = %v, want %v", len(body), along, c.along)
 			}
 			if mirrors.told != c.tells {
-				t.Errorf("the copy was told of the commit: %v, want %v", mirrors.told, c.tells)
+				t.Errorf("the copy was notified of the commit: %v, want %v", mirrors.told, c.tells)
 			}
 		})
 	}

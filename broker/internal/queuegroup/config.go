@@ -41,7 +41,7 @@ type Config struct {
 type Cluster interface {
 	// Votes reports whether a broker has a complete copy of the group.
 	Votes(g entry.GroupID, broker string) bool
-	// Room reports whether the link to a broker has room for size more bytes.
+	// Room reports whether the link to a broker has room for the given number of additional bytes.
 	Room(broker string, size int) bool
 	// LeaderPosition returns the last entry that the leader is known to have, or zero.
 	LeaderPosition(entry.GroupID) entry.Position
@@ -53,7 +53,7 @@ type Cluster interface {
 type Metadata interface {
 	// View runs f with the topology.
 	View(f func(*topology.State))
-	// TakeLead is called when this broker begins to lead the group, before it serves gateways.
+	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
 	TakeLead(*Group)
 	// LastConsumerGone must call the callback. For an auto-delete queue it does so after deleting the
 	// queue, and for any other queue at once.

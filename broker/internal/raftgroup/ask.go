@@ -7,10 +7,10 @@ import (
 
 // Ask runs f on a loop's goroutine and returns what f returned.
 //
-// Errors: ErrStopping when the loop ends or has ended; context.Cause(ctx).
+// It returns ErrStopping if the loop ends or has ended, and context.Cause(ctx) if ctx ends.
 func Ask[T any](ctx context.Context, l *Loop, f func() T) (T, error) { return ask(ctx, l, l.Call, f) }
 
-// AskReadOnly is like Ask, for an f that only reads. It leaves a quiescent loop quiescent.
+// AskReadOnly is like Ask, for an f that only reads. It does not wake a quiescent (idle) loop.
 func AskReadOnly[T any](ctx context.Context, l *Loop, f func() T) (T, error) {
 	return ask(ctx, l, l.CallReadOnly, f)
 }

@@ -3,8 +3,8 @@ package raftgroup
 import "time"
 
 const (
-	// MaxBatchBytes bounds the size of one entry, unless a single submission is larger. Reading one
-	// message from disk reads its whole entry, so a higher bound is not always better.
+	// MaxBatchBytes bounds the size of one entry, unless a single submission is larger. To read one
+	// message from disk, the broker must read the whole entry, so a higher bound is not always better.
 	MaxBatchBytes = 512 << 10
 	// maxInFlight is how many entries may wait for their fsync. Submissions that arrive meanwhile go
 	// into the next batch. Two entries keep the disk busy; more would only make the batches smaller.
@@ -34,7 +34,7 @@ func (l *Loop) Submit(s *Submission) {
 	}
 }
 
-// SubmitInternal queues a submission from the group itself, which belongs to no session.
+// SubmitInternal queues a submission from the group itself. Such a submission belongs to no session.
 func (l *Loop) SubmitInternal(s *Submission) {
 	l.internal++
 	s.Session, s.Seq = 0, l.internal
@@ -67,8 +67,8 @@ func (l *Loop) setLinger(s *Submission) {
 }
 
 // lingers reports whether the pending submissions can wait for further submissions. Acks can wait,
-// because no client waits for them, and they freed their consumers' prefetch when they arrived. With
-// a commit delay, publishes that closely follow the last entry can wait too.
+// because no client waits for them, and an ack frees its share of the consumer's prefetch limit as
+// soon as it arrives. With a commit delay, publishes that closely follow the last entry can wait too.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
 	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)
@@ -148,8 +148,8 @@ func (l *Loop) nextBatch() (count, size int) {
 	return count, size
 }
 
-// batchBuffer returns an empty buffer with room for size bytes. Buffers are reused unless they are
-// oversized.
+// batchBuffer returns an empty buffer with room for the given number of bytes. Buffers are reused
+// unless they are larger than MaxBatchBytes.
 func (l *Loop) batchBuffer(size int) []byte {
 	if size > MaxBatchBytes {
 		return make([]byte, 0, size)

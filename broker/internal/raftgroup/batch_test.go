@@ -17,8 +17,8 @@ func (c *countedLog) Propose(payload []byte) (uint64, error) {
 	return c.MemoryLog.Propose(payload)
 }
 
-// A batch with only acks lingers for at most AckLinger. Any request that a caller waits for flushes
-// the acks at once.
+// A batch with only acks lingers (is delayed) for at most AckLinger. If a caller waits for the result
+// of any request, the acks are proposed at once.
 func TestAcksLinger(t *testing.T) {
 	ack := func() *Submission { return &Submission{Ops: append(TakeOps(), 1), MayLinger: true} }
 	for _, c := range []struct {

@@ -9,8 +9,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// A starting broker must announce its alarm, because it receives replicated entries even before it
-// serves clients.
+// A starting broker must announce its alarm, because the broker receives replicated entries even
+// before it serves clients.
 func TestStartingBrokerAnnouncesItsAlarm(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5)

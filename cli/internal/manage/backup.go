@@ -39,7 +39,7 @@ Exclusive, auto-delete and non-durable queues are left out.
 
 FILE appears only when it is complete. Use - for standard output. A backup contains
 the clients' messages, so protect it like the brokers' disks. --check lists the
-contents of a file, and exits with code 9 if it is damaged or incomplete.
+contents of a file, and exits with code 9 if the file is damaged or incomplete.
 
 Examples:
    mirrormq backup monday.backup

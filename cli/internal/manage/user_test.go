@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// Changing a user's tags keeps the password, whichever of RabbitMQ's algorithms hashed it.
+// Changing a user's tags keeps the password, no matter which of RabbitMQ's algorithms hashed it.
 func TestSettingTagsKeepsThePassword(t *testing.T) {
 	t.Parallel()
 	_, api := clitest.StartBroker(t)

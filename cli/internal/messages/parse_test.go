@@ -37,7 +37,7 @@ func TestTables(t *testing.T) {
 	}
 }
 
-// bodiesOf returns the bodies that a publish command line would send.
+// bodiesOf returns the bodies that the publish command would send with the given arguments.
 func bodiesOf(t *testing.T, stdin string, args ...string) (texts []string, total int64, err error) {
 	t.Helper()
 	command := PublishCommand()

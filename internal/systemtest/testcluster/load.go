@@ -27,7 +27,7 @@ const (
 // broker for each queue.
 type LoadConfig struct {
 	Queue string
-	// The Also field lists additional queues.
+	// Also holds the names of additional queues.
 	Also      []string
 	Arguments amqp.Table
 	Rate      int // messages per second, per publisher
@@ -94,7 +94,7 @@ func (c *Cluster) StartLoad(ctx context.Context, config LoadConfig) (*Load, erro
 }
 
 // Join starts clients on a broker that has joined the cluster. It returns when each client has had
-// a confirm or a message. rate is in messages per second, per publisher.
+// a confirm or a message. The rate is in messages per second, per publisher.
 func (l *Load) Join(ctx context.Context, b *Broker, rate int) error {
 	l.begin(b, rate)
 	return l.AwaitFlow(ctx, 0, b)

@@ -19,12 +19,12 @@ type queue struct {
 	// letters is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
-	// "consumed" means that the queue has delivered a message. "expiring" means that TTLs will remove
-	// messages from the queue or add dead letters to it.
+	// The first flag is set if the queue has delivered a message. The second is set if TTLs will
+	// remove messages from the queue or add dead letters to it.
 	consumed, expiring bool
 }
 
-// A stored value is a message that waits in a queue.
+// stored represents a message that waits in a queue.
 type stored struct {
 	amqp091.Publishing
 	exchange, key string
@@ -112,8 +112,8 @@ func (q *queue) expire(now time.Time) {
 	}
 }
 
-// state returns the queue's entry for the manifest. The argument "killed" means that the brokers
-// did not stop cleanly, so they don't know which messages consumers held.
+// state returns the queue's entry for the manifest. The argument is true if the brokers did not
+// stop cleanly. In that case they don't know which messages the consumers held.
 func (q *queue) state(killed bool) queueState {
 	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}
 	for _, m := range q.messages {
@@ -129,8 +129,8 @@ func (q *queue) state(killed bool) queueState {
 	return state
 }
 
-// copied returns a deep copy of the queues. If a queue refers to its dead-letter
-// queue, the copy refers to the copy of that queue.
+// copied returns a deep copy of the queues. Each copy refers to the copy of its dead-letter queue,
+// not to the original.
 func copied(queues []*queue) []*queue {
 	copies := make(map[*queue]*queue)
 	var all []*queue
