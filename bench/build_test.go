@@ -100,7 +100,7 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		app := &cli.App{Commands: []*cli.Command{command}}
 		err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, strings.Fields(c.arguments)...))
 		if rounds != c.rounds || (err == nil) != (c.rounds > 0) {
-			t.Errorf("%s: got %d rounds and error %v, want %d rounds (with 0 rounds, want an error)", c.arguments, rounds, err, c.rounds)
+			t.Errorf("%s: got %d rounds and error %v, want %d rounds (0 means that an error is expected)", c.arguments, rounds, err, c.rounds)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (l *ledger) set(from uint32, sequence uint64) bool {
 	return true
 }
 
-// merge adds another ledger to l. A message in both counts as repeated.
+// merge adds another ledger to l. A message that is in both ledgers counts as repeated.
 func (l *ledger) merge(other *ledger) {
 	for from, words := range other.bits {
 		for uint64(len(l.bits[from])) < uint64(len(words)) {

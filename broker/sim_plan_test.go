@@ -24,13 +24,13 @@ type simPlan struct {
 
 	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
-	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
-	// that a link is full and refuses a message. slow is the longest delay of a message.
+	// The first three fields are the odds that a datagram is dropped, that a link's frame is lost, and
+	// that a link is full and refuses a message. The last field is the longest delay of a message.
 	drop, lose, full int
 	slow             time.Duration
 
-	// In bytes: the log growth between checkpoints, the log retained for mirrors, and the size of a
-	// message.
+	// These sizes are in bytes: the log growth between checkpoints, the log retained for mirrors, and
+	// the size of a message.
 	checkpoint int64
 	keep       uint64
 	size       int
@@ -41,21 +41,21 @@ type simPlan struct {
 	noAck, gets, reopen, purges int
 	returns                     int
 	producers                   int
-	// If rejects is set, the first queue dead-letters to the last one. ttl is the first queue's
-	// message TTL; 0 for none.
+	// If the odds of a reject are not 0, the first queue dead-letters to the last queue. The duration
+	// is the first queue's message TTL; 0 for none.
 	rejects int
 	ttl     time.Duration
 	length  int // the first queue's length limit; 0 for none
-	// priorities is the maximum priority of the first two queues; 0 for none.
+	// This is the maximum priority of the first two queues; 0 for none.
 	priorities int
-	// single gives the second queue a single active consumer.
+	// This flag gives the second queue a single active consumer.
 	single  bool
 	timeout time.Duration
-	// least is the minimum duration of the fault phase. Removing a broker takes several seconds.
+	// This is the minimum duration of the fault phase. Removing a broker takes several seconds.
 	least time.Duration
-	// work is the longest time for which a client holds a message before acking it.
+	// This is the longest time for which a client holds a message before acking it.
 	work time.Duration
-	// linger is how long acks wait to share an entry.
+	// This is how long acks wait so that they can share a log entry.
 	linger time.Duration
 }
 

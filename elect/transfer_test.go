@@ -25,7 +25,7 @@ func TestLeadershipStaysWhereAnOperatorPutIt(t *testing.T) {
 	}
 }
 
-// raft's transfer message and the announcement of its reason use different connections.
+// raft's transfer message and the announcement of the transfer's reason use different connections.
 func TestTransferReasonMayArriveAfterTheTransfer(t *testing.T) {
 	l := newLone(t)
 	l.led()
@@ -78,7 +78,7 @@ func TestBrokersThatStopTogetherDoNotHandLeadershipToOneAnother(t *testing.T) {
 	}
 }
 
-// A whole cluster may be stopped at once, so mirrors announce their stop too.
+// A whole cluster may be stopped at once, so mirrors also announce that they are stopping.
 func TestAStoppingMirrorIsNotChosenAsSuccessor(t *testing.T) {
 	mirror := newLone(t)
 	mirror.HandOver(mirror.now)

@@ -20,8 +20,8 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	if rolled {
 		// Without this sync, a power failure could lose a new segment's name, and with it all its
 		// records. The sync must finish before the compactor can save the previous segment's side index
-		// (the file that lists that segment's records). The reason is that Open treats a side index without
-		// a later segment as proof that segments are missing.
+		// (the file that lists that segment's records). If Open finds a side index for the newest segment,
+		// it concludes that later segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -135,7 +135,7 @@ func (w *writer) publish() {
 	for _, g := range w.commitOnly {
 		g.hard.Commit = g.writeHard.Commit
 	}
-	// The backlog of side indexes exceeds maxUnsaved only if a slow disk blocks the compactor. The
+	// More than maxUnsaved side indexes wait to be saved only if a slow disk blocks the compactor. The
 	// next Open rebuilds the indexes that are dropped here.
 	if n := len(mu.unsaved) - maxUnsaved; n > 0 {
 		mu.unsaved = append(mu.unsaved[:0], mu.unsaved[n:]...)
@@ -173,8 +173,8 @@ func (w *writer) reset() {
 	w.mustSync = false
 }
 
-// finish writes the deferred commit indexes, and a record of kindSynced after the last batch. That
-// record shows that the batch was synced, so Open can distinguish damage to the batch from a torn tail.
+// finish writes the deferred commit indexes, and then a kindSynced record. That record shows that
+// the last batch was synced, so Open can distinguish damage to that batch from a torn tail.
 func (w *writer) finish() {
 	defer func() { _ = w.tail.Close() }() // The file is still open only if the log has failed.
 	if w.log.failure.get() != nil {

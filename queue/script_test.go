@@ -13,8 +13,8 @@ import (
 )
 
 // script runs testdata/*.txt. Each directive is one broker action on a machine and its dispatcher.
-// Proposals stay pending until the directive `commit` applies all of them, or the first few. The
-// applied proposals form one entry, with one submission per proposal.
+// Proposals stay pending until the directive `commit` applies all of them, or only the first few.
+// The applied proposals form one entry, with one submission per proposal.
 type script struct {
 	m        *Machine
 	d        *Dispatcher
@@ -154,7 +154,7 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 			} else {
 				ops = AppendEnqueue(ops, queues, 4)
 			}
-			ops = append(ops, "body"...) // This is not an entry.Content, so all 4 bytes count.
+			ops = append(ops, "body"...) // This is not an entry.Content, so all 4 bytes count as the message's size.
 		}
 		s.propose(a, ops)
 	case "ack":

@@ -15,7 +15,7 @@ import (
 )
 
 // simulation runs a group's members, their disks and the network between them
-// in one goroutine. Everything that happens is drawn from one seed.
+// in one goroutine. All random choices derive from one seed.
 type simulation struct {
 	t       *testing.T
 	seed    uint64
@@ -89,7 +89,7 @@ func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Fatalf("seed %d: %s", s.seed, fmt.Sprintf(format, args...))
 }
 
-// record appends to the history. Its hash identifies the run.
+// record appends a line to the history of the run. The hash of the history identifies the run.
 func (s *simulation) record(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.history, format+"\n", args...)
 	if *simTrace {
@@ -120,7 +120,7 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 	}
 }
 
-// checkSent checks that everything a response promises is durable on the sender's disk.
+// checkSent checks that everything that a response promises is durable on the sender's disk.
 func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 	s.record("send %d %d %v %d %d", message.GetFrom(), message.GetTo(), message.GetType(), message.GetTerm(), message.GetIndex())
 	disk, _ := m.log.HardState(0)
@@ -137,7 +137,7 @@ func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 			last = m.log.reached
 		}
 		if !message.GetReject() && (disk.Term < message.GetTerm() || last < message.GetIndex()) {
-			s.fatalf("member %d acks index %d in term %d before both are durable; its disk has the hard state %+v and ends at %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
+			s.fatalf("member %d acks index %d in term %d before the entry and the term are durable; its disk has the hard state %+v, and its log ends at %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
 		}
 	}
 }
@@ -212,8 +212,8 @@ func (s *simulation) step() {
 
 var errDisk = errors.New("the disk broke")
 
-// advance advances a member. A member whose disk broke must fail and send nothing more. Its earlier
-// messages remain valid.
+// advance lets a member do its pending work. A member whose disk broke must fail and send nothing
+// more. The messages that it sent earlier remain valid.
 func (s *simulation) advance(m *simMember) {
 	err := m.advance()
 	if err == nil {
@@ -227,7 +227,7 @@ func (s *simulation) advance(m *simMember) {
 	if errors.Is(err, errDisk) && m.log.failure != nil {
 		m.node.Tick()
 		if m.advance() != err || m.node.Status().Role == Leader || len(m.sent) > 0 {
-			s.fatalf("member %d failed but is still active: %+v, %v", m.config.ID, m.node.Status(), m.sent)
+			s.fatalf("member %d failed but is still active: it has the status %+v and sent %v", m.config.ID, m.node.Status(), m.sent)
 		}
 		s.failures++
 		s.crash(m)
@@ -298,8 +298,8 @@ func (s *simulation) restart(m *simMember) {
 	m.node.DisableElectionTimeout(s.plan.held)
 }
 
-// partition heals the network, cuts a member off, or cuts links one way. The new state lasts for
-// about two election timeouts.
+// partition heals the network, isolates a member, or cuts links in one direction. The new state
+// lasts for about two election timeouts.
 func (s *simulation) partition() {
 	switch s.random.IntN(6) {
 	case 0:

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// nullBuffer bounds the bytes buffered for a slow client. The buffer may exceed it by one message.
+// nullBuffer limits the bytes buffered for a slow client. One message may exceed the limit.
 const nullBuffer = 1 << 20
 
 // nullConn is a client's connection. All fields except the output buffer belong to the reading
@@ -23,7 +23,7 @@ type nullConn struct {
 	consumer *nullConsumer
 	prefetch uint16
 
-	// The publish whose content is still to come.
+	// These fields describe the publish whose content is still being received.
 	exchange, key, properties, body []byte
 	missing                         uint64
 	confirming                      bool

@@ -161,7 +161,7 @@ func TestTheUsualWaysToAskForHelpAndVersion(t *testing.T) {
 		{"publish orders --help", "mirrormq publish orders --file", exit.OK},
 		{"publish --hepl", "did you mean --help?", exit.Usage},
 		{"publish -e x --exchange y z", "two names of one flag", exit.Usage},
-		{"declare queue --help", "create a queue", exit.OK}, // An older name.
+		{"declare queue --help", "create a queue", exit.OK}, // An older name of "queue declare".
 	} {
 		var stdout, stderr strings.Builder
 		code := Run(t.Context(), append([]string{"mirrormq"}, strings.Fields(c.args)...), strings.NewReader(""), &stdout, &stderr)

@@ -22,7 +22,7 @@ type suggester struct {
 	at    *cli.Command
 	given map[string]string // flag values, keyed by the flag's first name
 	args  []string
-	// ask fetches from a broker the names of one kind of object, such as "queues".
+	// This callback fetches the names of one kind of object, such as "queues", from a broker.
 	ask func(s *suggester, things, prefix string) []suggestion
 }
 
@@ -203,7 +203,8 @@ func (s *suggester) named() string {
 	return ""
 }
 
-// things returns the completions for a placeholder such as QUEUE.
+// things returns the completions for a placeholder such as QUEUE. The second result is true if the
+// shell should complete file names instead.
 func (s *suggester) things(place, prefix string) ([]suggestion, bool) {
 	switch place {
 	case "DIR", "PATH", "FILE":

@@ -28,8 +28,8 @@ const (
 	maxSoughtPrefix = 50
 )
 
-// namesOf returns a function that fetches names from the broker given on the command line or in the
-// environment. The function prints no errors, because they would garble the line being typed.
+// namesOf returns a function that fetches names from a broker. The command line or the environment
+// selects the broker. The function prints no errors, because they would garble the user's input.
 func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []suggestion {
 	return func(s *suggester, things, prefix string) []suggestion {
 		addresses, vhost := s.apiAndVhost()

@@ -17,7 +17,7 @@ type destination struct {
 	// The template is the same as the name, except that the names of per-client queues are replaced
 	// by the placeholder {generated}. It is used in the names of spans.
 	template string
-	// bounded holds the name of the exchange or queue, or the placeholder for a per-client queue.
+	// This field holds the name of the exchange or queue, or the placeholder for a per-client queue.
 	// Metrics use it instead of the full name, because routing keys may contain ids, and each id would
 	// create a time series.
 	bounded string
@@ -86,8 +86,8 @@ func (d destination) label() attribute.KeyValue {
 	return attribute.String(nameKey, d.bounded)
 }
 
-// maxReplies limits the number of reply queue names in a set. A value of type replies keeps two such
-// sets: the current one and the previous one.
+// maxReplies limits the number of reply queue names in a set. The type below keeps two such sets:
+// the current one and the previous one.
 const maxReplies = 4096
 
 // replies remembers the queue names in the reply_to property of recent messages. Each client that

@@ -11,7 +11,7 @@ import (
 )
 
 // late removes the named brokers from the founders, so that they can join later. They must be the
-// cluster's last brokers. Call it before the cluster starts.
+// brokers with the highest numbers. Call this method before the cluster starts.
 func (c *cluster) late(names ...string) {
 	c.joining = map[string]Config{}
 	founders := slices.DeleteFunc(slices.Sorted(maps.Keys(c.configs)), func(name string) bool { return slices.Contains(names, name) })
@@ -120,7 +120,7 @@ func TestJoinsAndRemovalsDoNotDisturbOtherLinks(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("links were lost in all %d attempts, want one without loss", attempts)
+	t.Errorf("links lost messages in all %d attempts, want one attempt without loss", attempts)
 }
 
 // joinAndLeave returns the number of losses reported to the brokers.
@@ -180,12 +180,12 @@ func joinAndLeave(t *testing.T) (lost int) {
 	}
 	c.awaitIdle()
 	if n := b1.frames.Load() - frames; n != 1 {
-		t.Errorf("a message to founders and joined brokers took %d frames, want 1", n)
+		t.Errorf("one message to a founder and two brokers that joined later took %d frames, want 1", n)
 	}
 	return 0
 }
 
-// eachPair calls f for each broker and each of the others.
+// eachPair calls f for each ordered pair of running brokers.
 func (c *cluster) eachPair(f func(name string, r *recorder, peer string)) {
 	for name, r := range c.live {
 		for peer := range c.live {
@@ -278,7 +278,7 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	}
 }
 
-// b3 is removed and does not know it. b4 takes over its slot.
+// b3 is removed and does not know it. b4 takes over b3's slot.
 func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, nil)
@@ -363,7 +363,7 @@ func TestInvalidSlotsAreRejected(t *testing.T) {
 		"a founder listed twice":              func(c *Config) { c.Founders = []string{"a", "a"} },
 		"a joined broker without a slot":      func(c *Config) { c.Slots = nil },
 		"a joined broker in a founder's slot": func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
-		"a slot beyond the last":              func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
+		"a slot number that is too high":      func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
 		"a founder listed in Slots":           func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
 		"two brokers in one slot": func(c *Config) {
 			c.Peers = map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0", "d": "127.0.0.1:0"}

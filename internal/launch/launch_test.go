@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// playBroker reports readiness at address until SIGTERM. In mode "ends" it prints a message and
-// exits at once. In mode "stubborn" it ignores SIGTERM.
+// playBroker acts as a broker that reports readiness at the given address until it gets SIGTERM. In
+// mode "ends" it prints a message and exits at once. In mode "stubborn" it ignores SIGTERM.
 func playBroker(how, address string) int {
 	if how == "ends" {
 		fmt.Println("no disk today")

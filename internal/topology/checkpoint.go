@@ -156,8 +156,8 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 }
 
 // checkpointBindings writes bindings grouped by destination, with queues in the order of their
-// declaration. A leaf of a routing index (see leaf.go) keeps its queues in the same order. So Restore
-// only has to append each queue to its leaf, which is cheap.
+// declaration. A leaf of a routing index (see leaf.go) lists its queues in the same order. So
+// Restore only has to append each queue to the leaf's list, which is cheap.
 func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
 	var b []byte
 	write := func(in []*binding) {
@@ -241,8 +241,8 @@ func cutShort(err error) error {
 	return err
 }
 
-// badNumber handles an error from reading a uvarint. Unless it is an I/O error, badNumber wraps it in
-// ErrMalformed.
+// badNumber handles an error from reading a uvarint. It returns I/O errors unchanged, and wraps
+// other errors in ErrMalformed.
 func badNumber(err error) error {
 	var failed *fs.PathError
 	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {

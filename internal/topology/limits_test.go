@@ -50,7 +50,7 @@ func TestPutLimitValidatesTargetAndName(t *testing.T) {
 		{LimitOf{true, "nobody"}, MaxChannels, NoUser},
 	} {
 		if r := d.do(AppendPutLimit(nil, c.of, c.name, 3)); r.Code != c.want {
-			t.Errorf("setting for %+v the limit %s gave %s, want %s", c.of, c.name, r.Code, c.want)
+			t.Errorf("%+v: setting the limit %s gave %s, want %s", c.of, c.name, r.Code, c.want)
 		}
 	}
 	if limited := d.state.Limited(); len(limited) != 2 {

@@ -14,20 +14,20 @@ type State struct {
 	applied  uint64
 	vhosts   map[string]*vhost
 	users    map[string]*user
-	sessions map[entry.SessionID]uint64 // the last applied sequence of each session
+	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
 	// These three maps hold all queues, the exclusive queues by owner, and the number of queues in each
 	// group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
-	// relocating holds the queues that are being relocated.
+	// This map holds the queues that are being relocated.
 	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
-	// ordinal is the Queue.ordinal of the last queue declared.
+	// This is the Queue.ordinal of the most recently declared queue.
 	ordinal uint64
-	// access counts the changes of users, permissions and vhosts.
+	// This counter rises with each change to users, permissions or vhosts.
 	access      uint64
 	formatLevel uint64
 	restarts    uint64
@@ -132,9 +132,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 }
 
 // carryOut applies one op. It sorts the objects that the op has deleted, so that all replicas report
-// them in the same order. Without the sort the order would differ: map order is random, and list order
-// changes with a restore from a checkpoint. After a series of ops that may change policies, call
-// followPolicies.
+// them in the same order. Without sorting, the order would differ: maps are iterated in random
+// order, and a restore from a checkpoint reorders lists. After a series of ops that may change
+// policies, the caller must call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
@@ -151,7 +151,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	return r
 }
 
-// forget removes a queue from the registry, after its vhost has removed it.
+// forget removes a queue from the registry. The queue has already been removed from its vhost.
 func (s *State) forget(q *Queue) {
 	delete(s.queues, q.ID)
 	delete(s.relocating, q.ID)
@@ -164,9 +164,9 @@ func (s *State) forget(q *Queue) {
 	}
 }
 
-// removeAll deletes queues in O(n log n). It deletes the newest first, because they are at the end
-// of the routing indexes' queue lists (see leaf). Removing an older queue would shift all later
-// ones.
+// removeAll deletes queues in O(n log n). It deletes the newest queue first, because that queue is
+// at the end of the routing indexes' lists (see the type leaf). Removing an older queue would shift
+// all later ones.
 func (s *State) removeAll(queues iter.Seq[*Queue], fx *Effects) OpResult {
 	result := OpResult{Code: Missing}
 	for _, q := range slices.Backward(sorted(queues, compareOrdinals)) {

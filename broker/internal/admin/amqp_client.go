@@ -17,9 +17,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Requests that change queues, exchanges and bindings, or that publish or get messages, run over an
-// in-process AMQP connection as the requesting user, as in RabbitMQ. These HTTP requests therefore
-// get the same permissions, limits and error texts as any AMQP client.
+// As in RabbitMQ, some HTTP requests run over an in-process AMQP connection of the requesting user:
+// those that change queues, exchanges or bindings, and those that publish or get messages. They
+// therefore get the same permissions, limits and error texts as any AMQP client.
 
 // asClient opens a channel in the vhost as the requesting user, and passes it to the callback.
 // On failure it writes the error response and returns false. On success the caller must respond.

@@ -91,7 +91,7 @@ func (c *connection) forceClosed(e *amqp.Error) {
 }
 
 // discard handles a frame after connection.close was sent, or after the client has left. It returns
-// true for the last frame, and an error if the client ignores the close for too long.
+// true if the frame ends the connection, and an error if the client ignores the close for too long.
 func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 	if c.evicted.Load() {
 		return false, errEvicted
@@ -126,7 +126,7 @@ func (c *connection) checkHangup(n int) {
 		return
 	}
 	if n%checksPerHeartbeat == 0 {
-		// If the client closed its socket with unsent data, this write provokes a reset.
+		// If the client closed its socket with unsent data, this write provokes a TCP reset.
 		c.outbox.sendHeartbeat()
 	}
 	c.server.closeQuietHolders()
@@ -232,9 +232,9 @@ func (c *connection) releaseAll() {
 }
 
 // awaitWritten waits until the writer has told the groups which deliveries it wrote to the socket.
-// It does nothing unless withoutAcks is set. A client may close right after it reads a no-ack
-// message. If the group did not know of that write yet, it would requeue a message that the client
-// already has.
+// The wait is needed only if a channel has used no-ack mode. A client may close right after it
+// reads a no-ack message. If the group did not know of that write yet, it would requeue a message
+// that the client already has.
 func (c *connection) awaitWritten(withoutAcks bool) {
 	if withoutAcks {
 		c.slot.ReleaseDuring(c.outbox.awaitWritten)

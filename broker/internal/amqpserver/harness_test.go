@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// fakeBackend is a broker with a fixed topology. Methods that no test needs fall through to a nil
-// Metadata.
+// fakeBackend is a broker with a fixed topology. It implements only the methods that tests need;
+// calls of other methods go to the embedded Metadata, which is nil.
 type fakeBackend struct {
 	Metadata
 	topology *topology.State
@@ -76,7 +76,7 @@ func openingFramesOf(client amqp.Table, heartbeat uint16) []byte {
 // pipedClient is a client at the other end of a pipe, for tests in virtual time.
 type pipedClient struct {
 	net.Conn
-	methods chan amqp.Method // methods received after the handshake; closed at the end
+	methods chan amqp.Method // methods received after the handshake; closed when the connection ends
 	served  chan struct{}    // closed when the server has ended the connection
 }
 

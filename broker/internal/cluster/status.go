@@ -21,9 +21,10 @@ const (
 	announceDelay = 10 * time.Millisecond
 )
 
-// statuses holds the announced status of every broker, including this one: client addresses, memory
-// or disk alarm, and the usage of vhosts and users with limits. As in RabbitMQ, one broker's alarm
-// blocks publishers on all brokers, because their messages are copied to that broker's disk.
+// statuses holds the announced status of every broker, including this one. A status has the client
+// addresses, any memory or disk alarm, and the usage of those vhosts and users that have limits. As
+// in RabbitMQ, one broker's alarm blocks publishers on all brokers, because their messages are
+// copied to that broker's disk.
 type statuses struct {
 	mu struct {
 		sync.Mutex

@@ -1,10 +1,10 @@
 // Package deadletter publishes dead messages to the dead-letter exchanges of their
 // queues: once, in order, and without blocking other work.
 //
-// A broker has one Worker. The leader of a queue group (package queuegroup) hands it a Job when
-// messages die: they are rejected, expire, are requeued too often, or exceed their queue's length
-// limit. The worker reads their bodies, routes them by the topology, and submits the dead letters
-// through this broker's gateways (package gateway).
+// A broker has one Worker. The leader of a queue group (package queuegroup) hands the worker a Job
+// when messages die: they are rejected, expire, are requeued too often, or exceed their queue's
+// length limit. The worker reads their bodies, routes them by the topology, and submits the dead
+// letters through this broker's gateways (package gateway).
 //
 // # The life of a job
 //
@@ -14,9 +14,9 @@
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
 //  3. The worker submits the dead letters to the groups of their target queues (publish.go).
-//  4. The messages are settled, which removes them from their queue. If the dead letters
-//     stay in the same group, one entry does both. Otherwise a separate entry settles
-//     the messages once all dead letters are committed.
+//  4. The original messages are settled, which removes them from their queue. If the dead letters
+//     stay in the same group, one log entry enqueues them and settles the originals. Otherwise a
+//     separate entry settles the originals once all dead letters are committed.
 //  5. Job.Done is called, in the order of the queue's jobs.
 //
 // A crash or stop before step 4 leaves the messages in their queue, where the next
@@ -31,13 +31,12 @@
 // # Blocked jobs
 //
 // The worker's goroutine never waits for a group or for the topology. A job that must wait blocks
-// its own queue's backlog, and other queues continue:
+// only its own queue's backlog; other queues continue. A job waits for one of three reasons:
 //
-//	blocker            the backlog continues when
-//	a groupWindow      earlier dead letters to that group are committed. A group without
-//	                   a leader fills its window.
-//	relocating target  the target queue has arrived in its new group, or the attempt to relocate
-//	                   it has ended.
-//	stale topology     this broker has all topology changes that were committed before the job
-//	                   began. Without them, the broker may not know the target queue yet.
+//   - Too many dead letters to the target group are not committed yet (see groupWindow), for
+//     example because that group has no leader. The job continues when they are committed.
+//   - The target queue is being relocated. The job continues when the queue has arrived in its new
+//     group, or when the attempt to relocate it has ended.
+//   - This broker's topology is stale, so it may lack the target queue. The job continues when the
+//     broker has all topology changes that were committed before the job began.
 package deadletter

@@ -36,7 +36,7 @@ func TestPublishDoesNotTimeOutWhileResultsArrive(t *testing.T) {
 	now = now.Add(time.Minute)
 	w.Tick()
 	if !errors.Is(told[2], raftgroup.ErrPublishTimeout) {
-		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the third", told)
+		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the third publish", told)
 	}
 }
 

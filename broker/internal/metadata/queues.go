@@ -107,12 +107,12 @@ func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
 }
 
 // DeleteQueue removes q from its group and then from the registry. A crash in between leaves an
-// empty queue whose deletion was never confirmed. As in RabbitMQ, ifEmpty and the returned count
-// consider only ready messages.
+// empty queue whose deletion was never confirmed. As in RabbitMQ, only ready messages count for the
+// if-empty condition and for the returned number.
 //
 // If ctx ends first, the request is not resent to a later leader. The current leader may still have
-// deleted the queue. A background check then unregisters the queue, because a queue that is registered
-// but missing from its group would accept publishes and drop them.
+// deleted the queue. If so, a background check unregisters the queue, because a queue that is
+// registered but missing from its group would accept publishes and drop them.
 func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
 	ready, err := m.deleteQueue(ctx, q, ifUnused, ifEmpty)
 	if err != nil && ctx.Err() != nil {
@@ -238,8 +238,8 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 // maxUnregistered is the maximum number of queues that one submission removes from the topology.
 const maxUnregistered = 1000
 
-// DeleteMemoryQueues unregisters a broker's in-memory queues, except the queues of the process with
-// the given boot id. The other queues were lost when their processes ended.
+// DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
+// with the given boot id. The queues of the broker's other processes were lost when these ended.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
@@ -314,8 +314,9 @@ func (m *Store) leads(q *topology.Queue) bool {
 	return leader == m.Layout.Self()
 }
 
-// discard drops the contents of unregistered queues from the groups that this broker leads. This matters
-// for queues deleted with their vhost, connection or broker; after DeleteQueue nothing is left to drop.
+// discard drops the contents of unregistered queues from the groups that this broker leads. It is
+// needed for queues that are deleted together with their vhost, connection or broker. After
+// DeleteQueue nothing is left to drop.
 func (m *Store) discard(queues []*topology.Queue) {
 	for _, q := range queues {
 		if m.leads(q) {

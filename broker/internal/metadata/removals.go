@@ -18,28 +18,28 @@ const (
 	// removalInterval is the time between attempts; removalTimeout is the timeout of one attempt.
 	removalInterval = time.Second
 	removalTimeout  = 3 * time.Second
-	// maxQueryTime limits the time spent asking a group which queues it still has. The missing queues
-	// must be unregistered soon after that, because the group's answers go stale.
+	// maxQueryTime limits the time spent asking a group which queues it still has. Queues that the
+	// group lacks must be unregistered soon afterwards, because its answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners limits the number of remembered closed connections that own no queue in the local
-	// topology. Such a connection may own a queue that was registered while this broker was cut off.
+	// maxOwners limits how many closed connections are remembered although the local topology shows no
+	// queue of theirs. Such a connection may own a queue registered while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
-// removals holds the work of unregistering queues until the topology has a majority again. It
-// covers two kinds of queues: those that may have been deleted in their group, and the exclusive
-// queues of closed connections.
+// removals holds the queues that wait to be unregistered until the topology has a majority again.
+// There are two kinds: queues that may have been deleted in their group, and the exclusive queues
+// of closed connections.
 //
-// The ops that unregister these queues must not wait in a gateway for a new leader. By the time
-// there is one, a queue may have been recreated (see Store.Reconcile) and have messages. So each
-// attempt asks the group again whether it has the queue.
+// The ops that unregister these queues must not wait in a gateway for a new leader. By the time a
+// leader is elected, a queue may have been recreated (see Store.Reconcile) and may have messages.
+// So each attempt asks the group again whether it has the queue.
 type removals struct {
 	mu sync.Mutex
-	// queues is bounded by the registry's size. Each queue in it was still registered when it was
-	// added here, or at the last attempt that reached the topology's leader.
+	// This map cannot outgrow the queue registry. Each of its queues was still registered when it was
+	// added here, or during the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
 	owners map[string]struct{}
-	// running is true while finishRemovals runs.
+	// This flag is true while finishRemovals runs.
 	running bool
 }
 
@@ -165,8 +165,8 @@ func (m *Store) tryRemovals() bool {
 	return r.running
 }
 
-// removeMissing checks a prefix of the given queues, which all belong to one group, and unregisters
-// those that the group lacks. It returns n, the number of queues that it checked.
+// removeMissing checks the first few of the given queues, which all belong to one group, and
+// unregisters those that the group lacks. It returns the number of queues that it checked.
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 	defer cancel()

@@ -13,17 +13,17 @@ type family struct {
 type scope int
 
 const (
-	ownOnly     scope = iota // no RabbitMQ endpoint
-	standard                 // /metrics and /metrics/per-object; /metrics/detailed on request
+	ownOnly     scope = iota // served by none of RabbitMQ's endpoints
+	standard                 // /metrics and /metrics/per-object; also /metrics/detailed if requested
 	brokerWide               // /metrics and /metrics/per-object
 	perProtocol              // like brokerWide, with the label "protocol"
-	clusterWide              // /metrics/detailed on request; all brokers report the same values
+	clusterWide              // /metrics/detailed if requested; all brokers report the same values
 	memory                   // /metrics/memory-breakdown
 	identity                 // all endpoints; dashboards use these metrics to identify the broker and cluster
 	erlang                   // all endpoints, with the prefix "erlang_vm_"
 )
 
-// metric is a row of the table.
+// metric defines one metric of a family.
 type metric struct {
 	kind prometheus.ValueType
 	// These two fields hold the metric's names in MirrorMQ and in RabbitMQ, without their prefixes.

@@ -23,7 +23,7 @@
 // # From a publish to an op
 //
 //  1. amqpserver calls ParseHeaders. An invalid header closes the channel with 406.
-//  2. AckQuorums.ForPublish combines the queues' quorum with the header's quorum.
+//  2. AckQuorums.ForPublish combines the quorum of the target queues with the quorum in the header.
 //  3. PublishOptions.AppendProducerSequence and AppendPublish write the op that enqueues the
 //     message. The message's body follows the op.
 //

@@ -22,7 +22,7 @@ import (
 // the leader, as id ranges.
 const maxStartedDeaths = 1 << 16
 
-// deadLettering is the leader's record of dead messages.
+// deadLettering is the leader's state for the messages that it is dead-lettering.
 type deadLettering struct {
 	queues map[entry.QueueID]*deadLetterJobs // the queues in which messages have died
 	due    []*deadLetterJobs                 // queues that may have jobs to start; duplicates are allowed
@@ -33,12 +33,11 @@ type deadLetterJobs struct {
 	jobs     []*deadLetterJob
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
-	// The queue's deaths are numbered within a stream (see queue.Death). These fields hold the id of
-	// that stream and its highest sequence number.
+	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
+	// These fields hold the id of the queue's stream and the highest sequence number in it.
 	stream, last uint64
-	// settled is the sequence number up to which all dead messages have left the queue. Once the
-	// worker has had to leave a message for the next leader, the flag below is set, and this number
-	// stops rising.
+	// All dead messages up to this sequence number have left the queue. If the worker has to leave a
+	// message in the queue for the next leader, the flag below is set and this number stops rising.
 	settled uint64
 	stuck   bool
 }
@@ -51,7 +50,7 @@ func (d *deadLettering) jobsOf(q entry.QueueID) []*deadLetterJob {
 	return nil
 }
 
-// busy returns the queues with unfinished jobs, ascending.
+// busy returns the ids of the queues that have unfinished jobs, in ascending order.
 func (d *deadLettering) busy() (queues []entry.QueueID) {
 	for q, l := range d.queues {
 		if len(l.jobs) > 0 {
@@ -68,10 +67,10 @@ type deadLetterJob struct {
 	cause   queue.Cause
 	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
 	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
-	// The finish callback is set once the worker is done. It replies to the gateway that rejected the messages.
-	// The jobs of a queue finish in order.
+	// This callback is set once the worker is done. It replies to the gateway that rejected the
+	// messages. The jobs of a queue finish in order.
 	finish func()
-	after  []func() // called after the finish callback
+	after  []func() // called after the callback above
 }
 
 func (j *deadLetterJob) runAfter() {
@@ -102,9 +101,9 @@ func (g *Group) removeDead() {
 // reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
 // calls the callback afterwards, unless the loop ends first.
 //
-// A resuming gateway repeats the request. So this method skips messages that are already being
-// dead-lettered, or have since been delivered to another channel. If it skips all messages, it calls
-// the callback once the jobs in progress have finished.
+// A gateway that resumes its session repeats the request. So this method skips messages that are
+// already being dead-lettered, or have since been delivered to another channel. If it skips all
+// messages, it calls the callback once the jobs in progress have finished.
 func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
 	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
 		g.deadLetter(q, queue.Rejected, channel, held, done)
@@ -113,7 +112,7 @@ func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.
 	}
 }
 
-// deadLetter adds a job for startDeadLettering to start. REQUIRES: the dispatcher no longer
+// deadLetter adds a job, which startDeadLettering starts later. REQUIRES: the dispatcher no longer
 // delivers the messages.
 func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {
 	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Reason: deadletter.ReasonOf(why), Ranges: ranges}, cause: why, channel: channel}
@@ -186,7 +185,7 @@ func (g *Group) refusesPublishes(q entry.QueueID) bool {
 	return info.Settings.Refuses()
 }
 
-// handOverAfter hands jobs to the worker once ops are applied, if this broker still leads then.
+// handOverAfter hands jobs to the worker once the ops are applied, if this broker is still the leader.
 func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 	term := g.loop.Term()
 	handOver := func() {
@@ -204,7 +203,7 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){handOver}})
 }
 
-// deadLettered finishes a job that the worker is done with.
+// deadLettered finishes a job after the worker has processed it.
 //
 // The worker may have left rejected messages in their queue. Below format level 2, a later leader
 // delivers those messages again. They are therefore marked as redelivered in the log before the
@@ -246,7 +245,8 @@ func (g *Group) hasRemaining(j *deadLetterJob) bool {
 }
 
 // finishDeadLettering finishes a queue's completed jobs, in order. The order matters because a
-// repeated rejection waits only for the last job, although its messages may be in an earlier job.
+// repeated rejection waits only for the last job, although the rejected messages may be in an
+// earlier job.
 func (g *Group) finishDeadLettering(q entry.QueueID) {
 	l := g.deadLettering.queues[q]
 	for len(l.jobs) > 0 && l.jobs[0].finish != nil {
@@ -265,7 +265,7 @@ func (g *Group) finishDeadLettering(q entry.QueueID) {
 	g.forgetDeadLettering(q)
 }
 
-// forgetDeadLettering drops the record of a queue that is deleted and has no jobs.
+// forgetDeadLettering drops the dead-lettering state of a queue that is deleted and has no jobs.
 func (g *Group) forgetDeadLettering(q entry.QueueID) {
 	if _, there := g.state.Queue(q); !there && !g.isDeadLettering(q) {
 		delete(g.deadLettering.queues, q)
@@ -287,7 +287,7 @@ func (g *Group) cancelDeadLettering() {
 func (g *Group) isDeadLettering(q entry.QueueID) bool { return len(g.deadLettering.jobsOf(q)) > 0 }
 
 // afterDeadLettering runs f once the queue's current jobs have finished. Deleting a queue waits for
-// this, so that its rejected messages are not deleted with it.
+// these jobs, so that the queue's rejected messages are not deleted with the queue.
 func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
 	if jobs := g.deadLettering.jobsOf(q); len(jobs) > 0 {
 		j := jobs[len(jobs)-1]

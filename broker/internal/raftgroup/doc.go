@@ -3,26 +3,27 @@
 //
 // The Loop's goroutine owns all of a group's state: the consensus, the state machine (from package
 // queuegroup for queues, package metadata for the topology) and the leader's in-memory state. Other
-// goroutines pass it functions with Call, or with CallUrgent for raft and elections.
+// goroutines pass functions to the Loop with Call, or with CallUrgent for raft and elections.
 //
 // # Neighbours
 //
+//	package     role                                           uses or implements
 //	gateway     submits clients' publishes and acks            Loop.Submit, After, AfterReadIndex
-//	queuegroup  is a state machine                             StateMachine, Loop.Complete
+//	queuegroup  provides a state machine                       StateMachine, Loop.Complete
 //	cluster     passes in raft's messages, drives elections    Loop.CallUrgent, SetElections
 //	snapshot    sends and receives checkpoints                 Checkpointer
-//	replicate   is the raft node that Raft adapts              Consensus
+//	replicate   provides the node that the type Raft wraps     Consensus
 //	log         stores entries and checkpoints                 Storage, CheckpointLog
 //
 // # A round
 //
 // Loop.Run runs rounds as long as there is work. A round has these steps:
 //
-//  1. Check for a pause of the process. After a long pause a leader steps down; after a short
+//  1. Check whether the process was paused. After a long pause a leader steps down; after a short
 //     pause it submits a barrier (see "Leadership" below).
 //  2. Handle completed log writes, urgent calls, and up to 256 other calls, which add submissions.
-//  3. Make batches of the pending submissions, and propose each as one entry, while fewer
-//     than two entries wait for their fsync. A batch with only acks lingers for up to 5 ms.
+//  3. Make batches of the pending submissions, and propose each batch as one entry. Stop when two
+//     entries are waiting for their fsync. A batch with only acks is delayed by up to 5 ms.
 //  4. Apply what is committed. The state machine calls Complete for each submission, which
 //     notifies the submitter.
 //  5. Check whether this broker leads now, and tell the state machine of a change.
@@ -31,10 +32,12 @@
 //
 // # A submission
 //
-//	pending    handed to Submit
-//	proposed   its entry is on its way through the log
+// A submission passes through these states:
+//
+//	pending    it was passed to Submit
+//	proposed   its entry is being written and replicated
 //	applied    Complete was called; the OnApplied functions run
-//	completed  its quorum is reached too, or it was refused: Done is called
+//	completed  it is applied and has reached its ack quorum, or it was refused; Done is called
 //
 // A weak quorum needs fewer copies than a commit. For a submission with a weak quorum, the loop calls
 // OnWeakQuorum while the submission is still in the proposed state. When this broker loses
@@ -43,7 +46,7 @@
 //
 // # Leadership
 //
-// A leader that is cut off, or was paused, may have been replaced without knowing. Three
+// A leader that is cut off, or was paused, may not know that it has been replaced. Three
 // mechanisms keep it from acting on stale state:
 //
 //   - The lease: a majority answered recently enough that no other leader can be elected yet.

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Feeder reads log entries for a group's mirrors that are far behind. It reads outside the group's
-// loop, no faster than the throttle allows. It implements replicate.Feeder.
+// Feeder reads log entries for those mirrors of a group that are far behind. It reads outside the
+// group's loop, no faster than the throttle allows. It implements replicate.Feeder.
 type Feeder struct {
 	transfers *Transfers
 	loop      *raftgroup.Loop

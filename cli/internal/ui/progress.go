@@ -111,9 +111,9 @@ func MessagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration,
 	}
 }
 
-// ProgressLine formats the progress (n messages out of a total) as a bar, with as many figures as fit
-// into the given width. A total of 0 means that the total is unknown. The rate is the first figure
-// to be left out, because the command's final summary also shows the rate.
+// ProgressLine formats the progress (n messages out of a total) as a bar, followed by as many
+// numbers as fit into the given width. A total of 0 means that the total is unknown. If space is
+// short, the rate is omitted first, because the command's final summary also shows it.
 func ProgressLine(n, total int64, took time.Duration, width int) string {
 	speed := "  " + PerSecond(n, took)
 	if total == 0 {

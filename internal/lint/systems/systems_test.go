@@ -58,7 +58,7 @@ func TestPlatformSpecificCompileErrorIsFound(t *testing.T) {
 
 // listed describes a package in the output of `go list`.
 type listed struct {
-	ImportPath string // "log [log.test]" is log together with its tests
+	ImportPath string // for example "log [log.test]" for the package log together with its tests
 	Dir        string
 	GoFiles    []string
 	ImportMap  map[string]string // maps an import in the source to its ImportPath, if they differ

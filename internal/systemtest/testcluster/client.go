@@ -15,8 +15,8 @@ const (
 	dialTime = 3 * time.Second
 	// redial is how long a client waits after a connection failed.
 	redial = 20 * time.Millisecond
-	// clientHeartbeat is longer than any pause, so that a client of a paused broker keeps its
-	// connection and receives late frames.
+	// clientHeartbeat is longer than any pause of a broker, so that a client of a paused broker keeps
+	// its connection and receives late frames.
 	clientHeartbeat = 2 * time.Minute
 	prefetch        = 100
 	// A consumer delays up to heldBack acks, for at most ackPause, so that it always has unacked messages.
@@ -32,11 +32,11 @@ type client struct {
 	queue  string
 	meter  *meter
 	random *rand.Rand
-	// refused holds the most recent reason why the queue could not be declared.
+	// This is the most recent reason why the queue could not be declared.
 	refused string
 }
 
-// run connects and calls session, repeatedly, until ctx ends.
+// run repeatedly connects and passes the connection to the callback, until ctx ends.
 func (c *client) run(ctx context.Context, session func(context.Context, *amqp.Connection, *amqp.Channel, int32) error) {
 	for ctx.Err() == nil {
 		c.connect(ctx, session)

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// message identifies a message by its publisher and a sequence number from 1.
+// message identifies a message by its publisher and a sequence number that starts at 1.
 type message struct {
 	publisher int
 	seq       uint32
@@ -84,12 +84,12 @@ type Ledger struct {
 		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
 		faults  [][]interval // by broker; the last element is for links between healthy brokers
-		// For each broker: the time at which it resumed if its last fault was a pause, and otherwise 0.
+		// For each broker: if its last fault was a pause, the time at which it resumed; otherwise 0.
 		resumed  []time.Duration
 		counts   Counts
 		problems []string
-		// This list describes the first few deliveries that Counts.Suspected counts. They are reported as
-		// problems unless handsOver is set.
+		// This list describes the first few deliveries that Counts.Suspected counts. Judge reports them
+		// as problems unless the test has called leadersHandOver.
 		suspected []string
 		handsOver bool
 	}
@@ -103,8 +103,8 @@ type Counts struct {
 	Returned int
 	// Flagged counts deliveries with the redelivered flag.
 	Flagged int
-	// Unflagged counts repeated or out-of-order deliveries without the redelivered flag. They lack the
-	// flag because the broker that first delivered the message died. AMQP allows this.
+	// Unflagged counts repeated or out-of-order deliveries that lack the redelivered flag because
+	// the broker that first delivered the message died. AMQP allows this.
 	Unflagged int
 
 	// Suspected counts first deliveries that had the redelivered flag although all brokers were healthy.
@@ -140,7 +140,7 @@ func newLedger(timeline *Timeline, brokers int) *Ledger {
 	return l
 }
 
-// joined adds a broker after the existing ones.
+// joined records that a broker has joined. It gets the next number after the existing brokers.
 func (l *Ledger) joined() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,7 +6,7 @@ import "syscall"
 
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitStop does not wait: the faults that depend on it run only on Linux.
+// awaitStop returns at once. Only faults that are injected on Linux need to wait for a stop.
 func awaitStop(int) error { return nil }
 
 // loopback returns the only loopback address that is sure to exist.
