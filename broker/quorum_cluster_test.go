@@ -90,14 +90,14 @@ func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 
 			promotion := c.promotion(keeps, bt.FirstGroup, term)
 			if len(promotion.Positions) < 4 {
-				t.Fatalf("the promotion is %+v, want the positions of 4 brokers", promotion)
+				t.Fatalf("the promotion is %+v, want the log positions of 4 brokers", promotion)
 			}
 			if promotion.To != keeps || !promotion.Clean || promotion.Positions[0].Broker != keeps {
 				t.Errorf("want a clean promotion of %s, which had all entries; got %+v", keeps, promotion)
 			}
 			for _, s := range promotion.Positions[1:] {
 				if s.Position.Compare(promotion.Positions[0].Position) >= 0 {
-					t.Errorf("the positions are %+v, want all others below the first", promotion.Positions)
+					t.Errorf("the log positions are %+v, want the first to be higher than all others", promotion.Positions)
 				}
 			}
 			c.Leader(bt.FirstGroup, leader)
@@ -148,7 +148,7 @@ func TestUnmetQuorumAllIsNackedAfterTimeout(t *testing.T) {
 		return err == nil && strings.HasSuffix(state, " 0 waiting for a quorum")
 	})
 	c.Start(mirrors[1])
-	c.Eventually("an ack, once the mirror has caught up", func() bool {
+	c.Eventually("a publish to be acked after the mirror has caught up", func() bool {
 		here.Publish("", "q", "again")
 		_, m := here.Method()
 		return m.ID() == amqp.IDBasicAck

@@ -134,7 +134,7 @@ type simBackbone struct {
 	out  map[simLinkKey]*simOut
 	in   map[simLinkKey]*simIn
 	keys []simLinkKey
-	beat func() []byte // returns the payload of a hello
+	beat func() []byte // returns the payload of a hello, the periodic sign of life between brokers
 	// places maps the names of this broker and its peers to their backbone slots.
 	places map[string]uint8
 }
@@ -177,7 +177,7 @@ func (b *simBackbone) hello() {
 	}
 }
 
-// hearsHello handles a hello. The argument "heard" is this broker's epoch as the sender knows it.
+// hearsHello handles a hello. The second argument is this broker's epoch as the sender knows it.
 func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	p, name := b.p, from.of.name
 	if place, reached := b.places[name]; !reached || place != from.backbone.places[name] || p.heard[name] > from.epoch {
@@ -193,7 +193,7 @@ func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 		b.up(from)
 	case heard != p.epoch && p.up[name]:
 		b.down(name, "the peer lost this broker")
-		p.heard[name] = from.epoch // Otherwise the two brokers could keep declaring each other lost.
+		p.heard[name] = from.epoch // Without this, the two brokers could keep declaring each other lost.
 	}
 }
 
@@ -228,7 +228,8 @@ func (b *simBackbone) bump(name string) {
 
 // disturb records that this broker has lost contact with the named broker.
 func (b *simBackbone) disturb(name string) {
-	// Don't blame a broker that is alive and was not paused.
+	// If only one of the two brokers was paused, only that broker counts as disturbed. If neither was
+	// paused and the named broker has died, only the dead broker counts as disturbed.
 	there, here := b.s.stood(name), b.s.stood(b.p.of.name)
 	if there || !here {
 		b.s.broker(name).disturbed = b.s.now
@@ -269,8 +270,8 @@ func (b *simBackbone) Broadcast(c backbone.Class, payload []byte) error {
 	return nil
 }
 
-// leaves runs send now, or after the pause if the process is paused. It must not block: the caller
-// may hold a mutex that another goroutine waits for, which would stop virtual time.
+// leaves calls the given function now, or after the pause if the process is paused. leaves must not
+// block. The caller may hold a mutex, and virtual time stops while a goroutine waits for a mutex.
 func (b *simBackbone) leaves(send func()) {
 	if b.p.paused {
 		b.p.unsent = append(b.p.unsent, send)

@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Validate returns all problems in c, joined into one error. Start validates too; call Validate
-// first to distinguish an invalid configuration from a failure to start.
+// Validate returns all problems in c, joined into one error. Start runs the same checks. Call
+// Validate first to distinguish an invalid configuration from a failure to start.
 func (c Config) Validate() error {
 	_, err := c.complete()
 	return err

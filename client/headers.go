@@ -46,7 +46,7 @@ func validateValue(value any) error {
 }
 
 // fits returns an error if the headers don't fit in a frame of the given size (0 means no limit).
-// The broker would close the connection for such a frame.
+// The broker would close the connection if it received a larger frame.
 func (m *Message) fits(frame int) error {
 	if len(m.Headers) == 0 || frame == 0 {
 		return nil

@@ -207,7 +207,7 @@ func TestNacksAndConfirmsOutOfOrder(t *testing.T) {
 	}
 	select {
 	case <-late.Done():
-		t.Error("the Confirmation is done before its confirm")
+		t.Error("the Confirmation is done before the broker sent the confirm")
 	default:
 	}
 	mu.Lock()
@@ -252,7 +252,7 @@ func TestManyUnroutableMessages(t *testing.T) {
 }
 
 // After a reconnect, the producer first republishes all unconfirmed messages, in order and with the
-// same ids and sequences.
+// same ids and sequence numbers.
 func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 	parallel(t)
 	const n = 100

@@ -12,7 +12,7 @@ type leader struct {
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
-	// position and quiescent come from the leader's last beat.
+	// position and quiescent come from the leader's last beat (its periodic heartbeat).
 	position  entry.Position
 	quiescent bool
 	// leader.since is when this broker learned of the leader.
@@ -22,8 +22,8 @@ type leader struct {
 	// silentSince equals heardAt, unless this broker was paused after heardAt. In that case it is the
 	// end of the pause. Invariant: silentSince >= heardAt.
 	silentSince time.Time
-	// routeLostAt is when the backbone lost the route to the leader, or zero if the leader has been
-	// heard since.
+	// routeLostAt is when the backbone lost the route to the leader. It is zero if this broker has
+	// heard from the leader since then.
 	routeLostAt time.Time
 	// leader.ordered is set if an operator chose this leader.
 	ordered bool
@@ -54,7 +54,7 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 		return // The beat was in flight before the route was lost.
 	default:
 		gap := now.Sub(e.leader.heardAt)
-		if e.leader.quiescent { // Quiescent groups beat at half the rate.
+		if e.leader.quiescent { // A quiescent group sends beats at half the rate.
 			gap -= BeatInterval
 		}
 		e.timeout.observe(gap, e.config.Timing.LeaderTimeout)
@@ -69,9 +69,9 @@ func (e *Elector) isLeaderMissing(now time.Time, timeout time.Duration) bool {
 	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.toleratedSilence(now, timeout)
 }
 
-// toleratedSilence stretches a timeout after late beats and useless changes of leader (see backoff).
-// The result stays below raft's own election timeout, at which raft would elect a leader without
-// comparing positions.
+// toleratedSilence lengthens a timeout if beats have been late or changes of leader have been useless
+// (see backoff). The result stays below raft's own election timeout. After that timeout, raft would
+// elect a leader without comparing the members' log positions.
 func (e *Elector) toleratedSilence(now time.Time, timeout time.Duration) time.Duration {
 	return min(e.backoff.stretch(now, e.timeout.adapt(timeout)), timeoutFactor*timeout)
 }

@@ -16,8 +16,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The crash tests open thousands of logs on a tiny heap. By default, Go would collect garbage
-	// every few logs.
+	// The crash tests open thousands of logs on a tiny heap. By default, Go would run the garbage
+	// collector after every few logs.
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(256 << 20)
 	goleak.VerifyTestMain(m)
@@ -66,7 +66,7 @@ func entries(g entry.GroupID, term, first uint64, n, size int) []Entry {
 	return list
 }
 
-// await appends and waits for Done.
+// await appends to the log and waits until the log calls Append.Done.
 func await(l *Log, a Append) error {
 	done := make(chan error, 1)
 	a.Done = func(err error) { done <- err }
@@ -139,7 +139,7 @@ func wantDamage(t testing.TB, dir string) *DamagedError {
 	l, err := Open(dir, Options{SegmentBytes: small})
 	if err == nil {
 		_ = l.Close()
-		t.Fatal("a damaged log was opened")
+		t.Fatal("Open accepted a damaged log, want a DamagedError")
 	}
 	var damaged *DamagedError
 	if !errors.As(err, &damaged) || !errors.Is(err, ErrDamaged) || damaged.File == "" {
@@ -159,7 +159,7 @@ func segmentFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, segmentsName, "[0-9]*"))
 	if err != nil || len(paths) == 0 {
-		t.Fatal("no segments", err)
+		t.Fatal("found no segment files, want at least one; error:", err)
 	}
 	return paths
 }

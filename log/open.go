@@ -12,7 +12,7 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// The data directory's parts.
+// The names of the subdirectories of the data directory.
 const (
 	segmentsName    = "wal"
 	indexesName     = "index"

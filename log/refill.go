@@ -15,10 +15,10 @@ import (
 //	ReadEntry reads them  ───────▶ Refill writes them, in any number of calls
 //	                               Checkpoint installs state and entries atomically
 //
-// Until that Checkpoint, a refilled entry does not belong to the group. Its record has a separate
-// kind, for two reasons. First, Bounds and Open must not see a log with gaps. Second, the group's
-// own entries at the same indexes must stay, since the mirror may have acknowledged them to a
-// leader.
+// Until that Checkpoint, a refilled entry does not belong to the group. Such an entry is stored as a
+// separate kind of record, for two reasons. First, Bounds and Open must not see a log with gaps.
+// Second, the group's own entries at the same indexes must stay, since the mirror may have
+// acknowledged them to a leader.
 //
 // If a crash or the loss of the leader interrupts a transfer, the refilled entries stay. They
 // survive reopening and compaction. The next transfer skips them, because a committed entry is the
@@ -30,13 +30,13 @@ import (
 // or below its commit index. It does write entries above the commit index, since Checkpoint discards
 // the group's own entries there. Entries at or below the current floor join the group immediately.
 //
-// Like Append, Refill goes through the writer and shares its group commit and bounds. Payloads must
+// Like Append, Refill goes through the writer, with the same group commit and limits. Payloads must
 // not change until the callback is called. If the log has stopped, the callback gets the error that
 // stopped the log. If an entry can't be encoded, the callback gets ErrInvalidAppend before Refill
 // returns.
 //
 // Read finds a refilled entry, unless the group has its own entry at that index. Once a Checkpoint
-// has passed the refilled entries, they are live until Release or ReleaseExcept.
+// has passed the refilled entries, they stay live until Release or ReleaseExcept frees them.
 func (l *Log) Refill(id entry.GroupID, entries []Entry, done func(error)) {
 	var err error
 	for k := range entries {
@@ -50,10 +50,10 @@ func (l *Log) Refill(id entry.GroupID, entries []Entry, done func(error)) {
 	}
 }
 
-// LiveEntries calls fn with the index of each of the group's entries in (after, upto]
-// that has a body and is not released, in ascending order, until fn returns false. An
-// entry that is released meanwhile may or may not be included. fn is called without a lock. The cost
-// is linear in the number of entries up to the end of the range.
+// LiveEntries calls fn with the index of each of the group's entries that has a body and is not
+// released, in ascending order, until fn returns false. The given range excludes its lower bound and
+// includes its upper bound. An entry that is released meanwhile may or may not be included. fn is
+// called without a lock. The cost is linear in the number of entries up to the end of the range.
 func (l *Log) LiveEntries(id entry.GroupID, after, upto uint64, fn func(index uint64) bool) {
 	l.mu.RLock()
 	var chunks []uint64

@@ -31,8 +31,8 @@ const (
 	ProducerSequence Kind = 10
 	// Reserve raises a queue's delivery high-water mark.
 	Reserve Kind = 11
-	// AddRecipient allows deliveries to a gateway's session. RemoveRecipient records that the session
-	// holds no more messages.
+	// AddRecipient allows deliveries to a gateway's session, which makes that session a recipient.
+	// RemoveRecipient records that the session holds no more messages.
 	AddRecipient    Kind = 12
 	RemoveRecipient Kind = 13
 	// MarkRedelivered marks all messages up to the high-water mark as redelivered, because a
@@ -67,7 +67,7 @@ const (
 	// enqueue as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
-	// Depart says that a queue was relocated to another group, and that its messages follow.
+	// Depart says that a queue was relocated to another group, and that its messages will be moved there.
 	Depart Kind = 28
 )
 
@@ -89,9 +89,9 @@ func AppendBatch(dst []byte, now int64) []byte {
 }
 
 // AppendSubmission appends a submission to a batch. A submission is a sequence of ops that were built
-// with the Append functions below. session and seq make it idempotent: a machine drops a submission
-// whose seq is not above the last seq of that session. Session 0, the leader itself, is exempt from
-// that check.
+// with the Append functions below. The session id and the sequence number make it idempotent: a
+// machine drops a submission whose number is not above the last number of that session. Session 0,
+// which is the leader itself, is exempt from that check.
 func AppendSubmission(dst []byte, session entry.SessionID, seq uint64, ops []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(session))
 	dst = binary.AppendUvarint(dst, seq)
@@ -108,8 +108,8 @@ func AppendEnqueue(dst []byte, queues []entry.QueueID, contentSize int) []byte {
 	return appendEnqueue(append(dst, byte(Enqueue)), queues, contentSize)
 }
 
-// AppendEnqueueExpiring is AppendEnqueue for a message that expires after expiration, or
-// earlier if a queue's own TTL is shorter. expiration is truncated to whole milliseconds and
+// AppendEnqueueExpiring is AppendEnqueue for a message that expires after the given duration, or
+// earlier if a queue's own TTL is shorter. The duration is truncated to whole milliseconds and
 // limited to 0 … maxTTL.
 func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.QueueID, contentSize int) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(EnqueueExpiring)), milliseconds(expiration))
@@ -124,8 +124,8 @@ func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.
 //
 // A producer is identified by vhost, user and name. Version 0.1.0 omits the user: see doc.go.
 //
-// REQUIRES: len(producer) is 1 to 255, len(vhost) and len(user) at most 255, sequence 1 to
-// maxSequence.
+// REQUIRES: the producer's name has 1 to 255 bytes. The vhost and the user have at most 255 bytes.
+// The sequence number is from 1 to maxSequence.
 func AppendProducerSequence(dst []byte, vhost, user string, producer []byte, sequence uint64) []byte {
 	kind := ProducerSequence
 	if user != "" {
@@ -155,7 +155,7 @@ func appendEnqueue(dst []byte, queues []entry.QueueID, contentSize int) []byte {
 }
 
 // AppendSettle appends the removal of messages (acked, rejected without requeue, delivered
-// without ack …). Ids that are gone are ignored; ranges may come in any order.
+// without ack …). Ids of messages that no longer exist are ignored. The ranges may be in any order.
 func AppendSettle(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Settle, q), ranges)
 }
@@ -186,7 +186,7 @@ func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []by
 	return appendRanges(appendOp(dst, DeleteEmpty, q), notReady)
 }
 
-// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in the given
+// AppendPurge appends the removal of all messages up to the given id, except those in the given
 // ranges. Dispatcher.PurgeArguments returns that id and those ranges. The op's result has the number
 // of messages removed.
 func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []entry.Range) []byte {
@@ -194,7 +194,7 @@ func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []ent
 	return appendRanges(dst, except)
 }
 
-// AppendReserve appends an op that allows the delivery of ids ≤ upto, including future messages.
+// AppendReserve appends an op that allows deliveries up to the given id, even of future messages.
 // The high-water mark never decreases.
 func AppendReserve(dst []byte, q entry.QueueID, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(appendOp(dst, Reserve, q), uint64(upto))

@@ -13,9 +13,9 @@ type restoredFields struct {
 	redelivered bool
 }
 
-// AppendRestored appends the backed-up delivery count and redelivered flag of the message that the
-// caller enqueues next. Length limits never refuse the message, because it was in its queues
-// before. Brokers read the op from format level 1 on.
+// AppendRestored appends the delivery count and redelivered flag, taken from a backup, of the message
+// that the caller enqueues next. Length limits never refuse the message, because it was in its queues
+// before. The op needs format level 1 or higher.
 //
 // In a RejectPublishDLX queue, a dropped message (Backlogged.Dropped) again waits to be dead-lettered.
 // In a drop-head queue the message becomes ready, and any excess is dropped again.

@@ -11,7 +11,7 @@ import (
 //
 // In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
 // allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
-// few times the size of its remaining keys. So if only a few old messages remain, they use little memory.
+// few times the size of its remaining keys. A few old messages therefore use little memory.
 //
 // Ids are mostly added and removed in order. In that case put, get, next and deleteRange are O(1) per
 // key, because the table caches the positions of two interleaved scans (acks at the front, deliveries
@@ -24,10 +24,10 @@ type table[V comparable] struct {
 	chunks []*chunk[V] // the spine. Invariant: the chunks are sorted by base, and their key ranges don't overlap
 	recent [2]int      // chunks where the last searches ended, newest first
 	live   int
-	epoch  uint64 // raised by each snapshot; older chunks are copied before a write
+	epoch  uint64 // each snapshot increments it; a chunk of an older epoch is copied before a write
 }
 
-// locate returns the last chunk whose base is not above key, -1 if none is.
+// locate returns the index of the last chunk whose base is ≤ key, or -1 if there is none.
 func (t *table[V]) locate(key uint64) int {
 	for p, i := range t.recent {
 		if i >= len(t.chunks) || t.chunks[i].base > key {
@@ -93,7 +93,7 @@ func (t *table[V]) next(from uint64) (key uint64, v V, ok bool) {
 	return c.key(c.first), c.vals[c.first], true
 }
 
-// floor returns the value of the last key that is not above key.
+// floor returns the value of the highest key that is at or below the given one.
 func (t *table[V]) floor(key uint64) (v V, ok bool) {
 	var zero V
 	for i := t.locate(key); i >= 0; i-- {
@@ -124,8 +124,8 @@ func (t *table[V]) maxKey() uint64 {
 	return t.chunks[len(t.chunks)-1].end()
 }
 
-// highestGap returns the highest number ≤ upto that is not a key. It costs O(chunks) if the keys are
-// consecutive.
+// highestGap returns the highest number that is at or below the given one and is not a key. It costs
+// O(chunks) if the keys are consecutive.
 func (t *table[V]) highestGap(upto uint64) uint64 {
 	var zero V
 	for i := t.locate(upto); i >= 0 && t.chunks[i].end() >= upto; i-- {
@@ -289,10 +289,10 @@ func (t *table[V]) delete(key uint64) {
 }
 
 // deleteRange removes the keys in first…last, inclusive. It calls fn before removing each key; fn
-// must not change the table. O(chunks touched).
+// must not change the table. The cost is O(chunks touched).
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
-	i, emptied := start, start // emptied is the index after the last chunk that became empty
+	i, emptied := start, start // the second variable is the index after the last emptied chunk
 	cut := -1                  // the index of the first chunk that became empty
 	for ; i < len(t.chunks) && t.chunks[i].base <= last; i++ {
 		if t.chunks[i].end() < first {

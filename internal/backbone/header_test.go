@@ -50,7 +50,7 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		}
 	}
 	if _, ok := d.target(2); ok {
-		t.Error("target found recipient 2, which is not in the frame")
+		t.Error("data.target found recipient 2, which is not in the frame")
 	}
 	if _, _, err := parseData(append(b[headSize:], "01234567890"...)); !errors.Is(err, errFrame) {
 		t.Errorf("a payload beyond the total: got %v, want errFrame", err)
@@ -81,7 +81,7 @@ func FuzzFrame(f *testing.F) {
 				recipient := d.targets[n*targetSize]
 				found, ok := data{targets: d.targets[n*targetSize:]}.target(recipient)
 				if !ok {
-					t.Fatalf("target did not find recipient %d, which is in the frame", recipient)
+					t.Fatalf("data.target did not find recipient %d, which is in the frame", recipient)
 				}
 				targets = append(targets, found)
 			}

@@ -51,7 +51,7 @@ func TestSubjectsReachOnlyTheirRecipients(t *testing.T) {
 				}
 			}
 			if want := int(set >> n & 1); reached != want {
-				t.Errorf("the subjects %s reach broker %d %d times, want %d", *published, n, reached, want)
+				t.Errorf("with the subjects %s, broker %d gets %d copies, want %d", *published, n, reached, want)
 			}
 		}
 	}

@@ -1,7 +1,7 @@
-// Package httpapi defines the objects and errors of the HTTP API. The part of the broker that owns
-// an object fills in the object's struct. The HTTP server adds rates and derived fields, and converts
-// AMQP tables for JSON. The CLI decodes the same struct. Fields tagged `json:"-"` are inputs for
-// rates, health checks and metrics, and never leave the broker.
+// Package httpapi defines the objects and errors of the HTTP API. Each object is a struct, which is
+// filled in by the part of the broker that owns the object. The HTTP server adds rates and derived
+// fields, and converts AMQP tables for JSON. The CLI decodes the same struct. Fields tagged
+// `json:"-"` are inputs for rates, health checks and metrics, and never leave the broker.
 //
 // The objects use RabbitMQ's field names and order, so that RabbitMQ's tools work with MirrorMQ and
 // our commands work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection)

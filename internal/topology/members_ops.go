@@ -7,10 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// putMembers replaces all members. Checkpoints also store the members as this op.
+// putMembers is the op that replaces the cluster's membership record (Members). Checkpoints also
+// store that record as this op.
 type putMembers struct{ members *Members }
 
-// apply returns Exists if the change is based on an outdated version of the members.
+// apply returns Exists if the change is based on an outdated version of the record.
 func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case s.members != nil && o.members.Version != s.members.Version+1:
@@ -22,8 +23,8 @@ func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// follow reports whether m is a valid successor of the given members. A successor must not reassign
-// a number or a raft id, or drop a group.
+// follow reports whether m is a valid successor of the given record. A successor must not reassign
+// a broker's number or a raft id, and must not drop a group.
 func (m *Members) follow(before *Members) bool {
 	if m.Cluster != before.Cluster || m.Next < before.Next || len(m.Groups) < len(before.Groups) {
 		return false
@@ -55,8 +56,8 @@ func parsePutMembers(r *varint.Reader) op {
 	return putMembers{m}
 }
 
-// AppendPutMembers replaces the members. It needs format level 1. It does nothing unless m's
-// version is the current version plus one; see NextVersion.
+// AppendPutMembers appends an op that replaces the membership record. The op needs format level 1.
+// It does nothing unless m's version is the current version plus one; see NextVersion.
 func AppendPutMembers(dst []byte, m *Members) []byte {
 	b, _ := json.Marshal(m) // Marshaling Members can't fail.
 	return varint.AppendBytes(append(dst, byte(opPutMembers)), b)

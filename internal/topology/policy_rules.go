@@ -93,8 +93,8 @@ var withoutEffect = []struct{ prefix, why string }{
 	{"consumer-", "consumers have no timeout"},
 	{"delayed-retry-", "requeued messages are ready again at once"},
 	{"federation-", "there is no federation"},
-	{"max-in-memory-", "messages are on disk, and the latest in memory too"},
-	{"queue-mode", "messages are on disk, and the latest in memory too"},
+	{"max-in-memory-", "all messages are on disk, and the newest messages are also in memory"},
+	{"queue-mode", "all messages are on disk, and the newest messages are also in memory"},
 	{"queue-version", "there is one kind of storage"},
 	{"max-age", "there are no streams"},
 	{"stream-", "there are no streams"},
@@ -150,7 +150,7 @@ func CheckPolicy(p *Policy) string {
 		return "no policy provided"
 	}
 	if encoded, err := amqp.AppendTable(nil, p.Definition); err != nil || len(encoded) > MaxArguments {
-		return fmt.Sprintf("its definition can't be kept: it has more than %d bytes, or a name of more than %d", MaxArguments, maxName)
+		return fmt.Sprintf("the policy's definition can't be stored: it has more than %d bytes, or contains a name of more than %d bytes", MaxArguments, maxName)
 	}
 	var unknown []string
 	for _, name := range sortedKeys(p.Definition) {

@@ -99,7 +99,7 @@ func TestDuplicateSubmissionIsAppliedOnce(t *testing.T) {
 		duplicates = append(duplicates, r.Duplicate)
 	}
 	if !slices.Equal(duplicates, []bool{false, true, true, true}) || len(fx.QueuesAdded) != 1 {
-		t.Errorf("the effects are %+v, want three duplicates and one added queue", fx)
+		t.Errorf("the effects are %+v, want three duplicate results and one added queue", fx)
 	}
 }
 
@@ -268,8 +268,8 @@ func TestQueuesAreCountedByGroup(t *testing.T) {
 	expect(1, 0, 0)
 }
 
-// Deleting a connection's queues blocks the topology, and with it all clients. A quadratic
-// algorithm would take more than half a minute here.
+// While the topology deletes a connection's queues, all other clients have to wait for it. A
+// quadratic algorithm would take more than half a minute in this test.
 func TestDeletingOwnedQueuesIsNotQuadratic(t *testing.T) {
 	d := newDriver(t)
 	const queues = 80_000

@@ -50,8 +50,8 @@ type connection struct {
 
 	state         atomic.Uint32
 	stalls        stalls      // tracks when the reader waits for this broker, not for the client
-	forced        atomic.Bool // closed by the broker, and the client is not at fault
-	evicted       atomic.Bool // the client has left, and its unread publishes are dropped
+	forced        atomic.Bool // the broker closed the connection, and the client is not at fault
+	evicted       atomic.Bool // the client has left; the broker drops the publishes that it has not read
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // cancels the pending methods
 
@@ -251,7 +251,7 @@ func (c *connection) channelFrame(ctx context.Context, f amqp.Frame) {
 	default:
 		if id, err := ch.frame(ctx, f); err != nil {
 			// Acks that came before the error are valid. They must reach their groups before the
-			// channel is closed there, or the groups would requeue the acked messages.
+			// groups learn that the channel is closed, or the groups would requeue the acked messages.
 			c.flush()
 			c.report(ch, id, err)
 		}

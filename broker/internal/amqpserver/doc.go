@@ -4,12 +4,13 @@
 // leads a queue's group.
 //
 // Package broker creates a Server and supplies its dependencies: a Metadata (the topology and the
-// queues), a Group for each queue group (package gateway), and Bodies values, which read message
-// bodies (package bodies).
+// queues), a Group for each queue group (package gateway), and readers of message bodies (the type
+// Bodies and package bodies).
 //
 // # Method handlers
 //
-// The handler of the AMQP method class.method is named classMethod. methods.go calls the handlers.
+// The handler of an AMQP method has the method's name: basicPublish handles basic.publish.
+// methods.go calls the handlers.
 //
 //	connection.*                            handshake.go, connection.go, closing.go
 //	connection.blocked, unblocked           blocked.go
@@ -24,7 +25,7 @@
 //	confirm.select, and basic.ack, nack     confirms.go
 //	  to publishers
 //	tx.*                                    tx.go
-//	a queue is relocated                    relocation.go
+//	relocation of a queue (not a method)    relocation.go
 //
 // # Goroutines of a connection
 //
@@ -60,9 +61,9 @@
 //     accumulated, connection.flush hands the ops of each group over as one submission
 //     (groupBuffer.submit, submission.go).
 //  4. When the ops are applied and enough disks have them (the ack quorum), the group calls
-//     submission.complete, which marks the publishes in the channel's confirms. If the ack quorum
-//     is below the majority, the group makes the call as soon as that quorum is reached, before
-//     the commit.
+//     submission.complete, which records the outcome of the publishes in the channel's confirms.
+//     If the ack quorum is below the majority, the group makes the call as soon as that quorum is
+//     reached, before the commit.
 //  5. The writer takes the confirms from the outbox, and confirms.appendFrames covers as many as
 //     it can with one basic.ack.
 //
@@ -71,8 +72,8 @@
 //  1. The group calls groupBuffer.deliver (delivery.go), which puts references to the
 //     messages into the outbox.
 //  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
-//     channel's unacked deliveries and appends its frames to the buffer. After a pause of
-//     the process it first checks that the channel still owns the message (stale.go).
+//     channel's unacked deliveries and appends its frames to the buffer. If the process has been
+//     paused, writer.encode first checks that the channel still owns the message (stale.go).
 //  3. writer.flush writes the buffer to the socket.
 //  4. writer.credit returns credit to the group, which then delivers more. For a no-ack consumer,
 //     returning the credit also settles the messages.
@@ -86,30 +87,31 @@
 //     and one for the requeued messages. Rejected messages go to the dead-letter worker if the
 //     queue has a dead-letter exchange. Otherwise they are deleted like acked messages.
 //
-// In tx mode publishes, acks and so on wait in the channel's transaction (tx.go).
+// In tx mode, publishes, acks and so on wait in the channel's transaction (tx.go).
 //
 // # Back-pressure
 //
-// If a client sends more than the broker can handle, the broker stops reading its socket, and TCP
-// flow control stops the client. The reader waits in these places:
+// If a client sends more than the broker can handle, the broker stops reading the client's socket,
+// and TCP flow control stops the client. The reader waits in these places:
 //
 //	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
 //	                         connections together have 16 MiB or 1024 submissions in flight to one
 //	                         group (each connection may always have one submission in flight)
-//	groupBuffer.deadLetter   for the connection's rejected messages to be dead-lettered
+//	groupBuffer.deadLetter   until the connection's rejected messages are dead-lettered
 //	outbox.awaitReadable     while the client has more than 4 MiB of unread confirms, returns and
 //	                         replies, or while an alarm blocks publishers
 //	connection.awaitContents until there is room for a large message that has begun to arrive
 //	                         (held.go)
 //
-// At most consumer.maxUnwritten deliveries wait for the socket; then the group stops delivering.
-// The writer waits for memory before it reads a large body (writer_large.go). A connection that is
-// being closed never waits.
+// When consumer.maxUnwritten deliveries wait for the socket, the group stops delivering. The writer
+// waits for memory before it reads a large body (writer_large.go). A connection that is being closed
+// never waits.
 //
-// The socket is not read while the reader waits, so a timer checks whether the client has closed it
-// (stalls.go). Heartbeats are still monitored (heartbeat.isAlive). Once a client has disconnected,
-// its resources are released and it no longer counts toward any limit (connection.leave).
+// The socket is not read while the reader waits, so a timer checks whether the client has closed the
+// socket (stalls.go). Heartbeats are still monitored (heartbeat.isAlive). Once a client has
+// disconnected, its resources are released and it no longer counts toward any limit
+// (connection.leave).
 //
-// Only a limited number of connections run at a time (package slots). The reader and the writer
-// release their slots whenever they wait.
+// Only a limited number of connections run at a time. A slot is a turn to use a CPU (package slots).
+// The reader and the writer release their slots whenever they wait.
 package amqpserver

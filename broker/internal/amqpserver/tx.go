@@ -22,8 +22,8 @@ const (
 )
 
 // transaction buffers a channel's publishes and settlements until tx.commit. Each group then gets
-// its part as one submission, which is applied atomically. A very large part is split into several
-// submissions. Only the goroutine that owns the channel uses a transaction.
+// its part of the transaction as one submission, which is applied atomically. A very large part is
+// split into several submissions. Only the goroutine that owns the channel uses a transaction.
 type transaction struct {
 	parts       []txPart
 	settled     []txSettlement
@@ -62,7 +62,7 @@ func (ch *channel) txSelect() error {
 	return nil
 }
 
-// publish buffers a publish. It returns an error if that makes the transaction too large.
+// publish buffers a message. It returns an error if the message makes the transaction too large.
 func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queueargs.PublishOptions, properties, body []byte) error {
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
@@ -168,7 +168,7 @@ func (tx *transaction) entries() (n int) {
 	return n
 }
 
-// commit submits every part and waits for all.
+// commit submits every part and waits for all results.
 func (tx *transaction) commit(ctx context.Context, c *connection) error {
 	entries := tx.entries()
 	results := make(chan error, entries)

@@ -28,7 +28,7 @@ func (b *oneBody) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 	return entry.Content{Properties: []byte{0, 0}, Body: b.body}, nil
 }
 
-// buffers is the size of the socket buffers. They accept data even if the client doesn't read.
+// buffers is the size of the socket buffers, which accept data even if the client doesn't read.
 const buffers = 32 << 10
 
 // tcpPair returns both ends of a TCP connection.
@@ -60,7 +60,7 @@ func pipePair(*testing.T) (client, socket net.Conn) { return net.Pipe() }
 // socketPair is tcpPair or pipePair.
 type socketPair func(*testing.T) (client, socket net.Conn)
 
-// writeLargeMessage writes a message to a new client, and reports the result on done.
+// writeLargeMessage writes a message to a new client, and sends the result on the returned channel.
 func writeLargeMessage(t *testing.T, s *Server, message *oneBody, connect socketPair, frameMax uint32) (client net.Conn, done chan error) {
 	t.Helper()
 	client, socket := connect(t)

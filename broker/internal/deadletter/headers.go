@@ -29,7 +29,7 @@ func ReasonOf(why queue.Cause) Reason {
 // death is one entry of x-death.
 type death struct {
 	queue    string // the queue in which the message died
-	exchange string // the exchange to which the message was published; the routing key follows
+	exchange string // the exchange to which the message was published; the next field is the routing key
 	key      string
 	reason   Reason
 	at       time.Time
@@ -53,9 +53,9 @@ func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 	}
 }
 
-// record adds the death to the headers. x-death has one table for each pair of queue and
-// reason, and the table of the latest death comes first. Each table counts the deaths of its pair.
-// Its other fields describe the first of those deaths.
+// record adds the death to the headers. The x-death header has one table for each pair of queue and
+// reason, and the table of the latest death comes first. Each table counts the deaths with its queue
+// and reason. The other fields of the table describe the first of those deaths.
 //
 // The rules follow the observed behaviour of RabbitMQ 3.10 (see the test), with three exceptions
 // from later versions:

@@ -18,7 +18,7 @@ import (
 
 const linkQueue entry.QueueID = 7
 
-// groupUnderTest is an in-memory group whose rounds the test runs by hand.
+// groupUnderTest is an in-memory group. The test runs each round of the group's loop explicitly.
 type groupUnderTest struct {
 	*Group
 	*raftgroup.Loop
@@ -39,7 +39,8 @@ func (*fakeBroker) TakeLead(*Group)                                 {}
 func (*fakeBroker) Expired(entry.QueueID)                           {}
 func (*fakeBroker) Deleted(entry.QueueID)                           {}
 
-// link is a function that acts as a gateway.Remote. It always has room, and is called with each message.
+// link is a function that acts as a gateway.Remote. It is called with each message, and always
+// reports that it has room for more.
 type link func(*gateway.Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
@@ -73,7 +74,7 @@ type peerUnderTest struct {
 	name   string
 	holder queue.ChannelID
 	to     gateway.Receiver
-	// If deaf is set, messages to the peer are dropped. If mute is set, messages from it are dropped.
+	// The first flag drops the messages to the peer, and the second drops the messages from the peer.
 	deaf, mute bool
 	got        []string
 	cancels    int
@@ -152,7 +153,7 @@ func (p *peerUnderTest) ask() {
 	})
 }
 
-// settle acks messages, or requeues them if the argument "back" is true.
+// settle acks messages, or requeues them if its first argument is true.
 func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	var ranges []entry.Range
 	for _, id := range ids {
@@ -227,8 +228,8 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget makes the leader drop a peer. The callback sends acks or requeues, and the leader misses
-// them. The peer is then in the same situation as after a change of leader.
+// forget makes the leader drop a peer. The callback sends acks or requeues, which the leader does
+// not receive. The peer is then in the same situation as after a change of leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()
@@ -287,14 +288,14 @@ func (o *deposedConsensus) LeaderTerm() uint64 {
 	return o.Consensus.LeaderTerm()
 }
 
-// newQueue is declared while the leader under test is cut off.
+// newQueue is the id of a queue that is declared while the leader under test is cut off.
 const newQueue = linkQueue + 1
 
 func create(q entry.QueueID) []byte {
 	return queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{Vhost: "/", Name: "new"})
 }
 
-// heldConsensus commits proposals only while it is not held.
+// heldConsensus commits no proposals while the test holds it back.
 type heldConsensus struct {
 	raftgroup.Consensus
 	held bool

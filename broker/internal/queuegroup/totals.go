@@ -11,8 +11,8 @@ import (
 
 // Totals ensures that the message totals of queues never decrease. Only a leader counts deliveries
 // and acks, and only in memory, because the log holds no deliveries. Every broker reads these counts
-// every few seconds and records them here. A new leader starts from the record of its own broker.
-// The totals miss anything that a former leader counted after the last reading.
+// every few seconds and stores them in its Totals. A new leader starts from the counts that its own
+// broker has stored. The totals miss anything that a former leader counted after the last reading.
 //
 // The zero value is ready for use by any goroutine.
 type Totals struct {
@@ -31,9 +31,9 @@ type total struct {
 	offset gateway.QueueTraffic
 }
 
-// Epoch identifies the uninterrupted period in which one leader collected the counts c. It changes
-// with the group, the term, and the random number that a queue gets when it arrives in a group. It
-// is 0 for term 0, which means that no leader answered.
+// Epoch identifies the uninterrupted period in which one leader collected the given counts. The
+// result depends on the group, the term, and the random number that a queue gets when it arrives in
+// a group. The result is 0 for term 0, which means that no leader answered.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
@@ -94,7 +94,7 @@ func (ts *Totals) raise(q entry.QueueID, counted *gateway.QueueTraffic) {
 }
 
 // KeepOnly drops the records of queues that are not in the given list. It does so only if there are
-// more records than listed queues, and then costs O(queues).
+// more records than listed queues. In that case it costs O(queues).
 func (ts *Totals) KeepOnly(queues []*topology.Queue) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

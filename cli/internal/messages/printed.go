@@ -6,8 +6,8 @@ import "github.com/mirrormq/mirrormq/client"
 // have been sent but not yet written to the broker's disk.
 const maxPrinted = 1 << 17
 
-// publication identifies a message as MirrorMQ does, by producer name and sequence number. Message
-// ids are not suitable, because publishers need not keep them unique.
+// publication identifies a message as MirrorMQ does, by producer name and sequence number. The
+// message-id property is not suitable, because publishers need not keep it unique.
 type publication struct {
 	producer string
 	sequence int64

@@ -12,7 +12,7 @@ const amqpTLS = "ssl_options."
 // all listeners. That certificate comes from the first prefix whose options are in use.
 var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_opts."}
 
-// deferTLS keeps a TLS option until the listeners are known.
+// deferTLS saves a TLS option, to be translated when the listeners are known.
 func deferTLS(t *translator, s Setting) { t.tls = append(t.tls, s) }
 
 func (t *translator) listens(flag string) bool {
@@ -69,7 +69,7 @@ func (t *translator) addTLS() {
 // addClientCheck translates an option about the certificates of clients.
 func (t *translator) addClientCheck(s Setting, prefix, option string) {
 	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. If
-	// either option has a misspelt value, that value counts as the one that requires a certificate.
+	// either option has a misspelt value, the translator assumes the value that requires a certificate.
 	verify, given := t.values[prefix+"verify"]
 	required := given && verify != "verify_none" && t.values[prefix+"fail_if_no_peer_cert"] != "false"
 	switch {

@@ -18,8 +18,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// checkServing prints what a broker would do with config, or returns all errors that would prevent
-// the broker from starting.
+// checkServing prints what a broker would do with the given configuration, or returns all errors
+// that would prevent the broker from starting.
 func checkServing(c *cli.Context, config broker.Config) error {
 	o, err := broker.Check(config)
 	if address := c.String("pprof"); address != "" && address != "-" {

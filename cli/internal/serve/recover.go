@@ -31,8 +31,8 @@ Other brokers then join with mirrormq serve --join and an empty data directory. 
 old members are excluded for good; their data is not changed.
 
 A single broker may lack messages that a majority confirmed, so choose the survivor
-with the most data. To compare them, save the output of --json on each survivor, and
-pass those files as arguments.
+with the most data. To compare the survivors, save the output of --json on each of
+them, and pass those files as arguments.
 
 Examples:
    mirrormq recover --data /var/lib/mirrormq --json > b3.json       # on b3
@@ -111,8 +111,8 @@ func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivo
 	return others, nil
 }
 
-// printSurvivors prints each broker's position in each group, and what is lost if s continues
-// alone.
+// printSurvivors prints the term and index of each broker's last entry in each group. It also prints
+// what is lost if the survivor s continues alone.
 func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) error {
 	p := &ui.Lines{W: w}
 	header, rows := []string{"GROUP", "QUEUES", strings.ToUpper(s.Broker)}, [][]string{}
@@ -151,7 +151,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 			p.Line("%s has more data in %s: the part that %s lacks will be lost", o.Broker, groupsNamed(lacks), s.Broker)
 		}
 	}
-	p.Line("Confirmed messages that only other brokers have are lost. Exclusive and other queues in memory are gone.")
+	p.Line("Confirmed messages are lost if only other brokers have them. Exclusive queues and all other in-memory queues are gone.")
 	return p.Err
 }
 

@@ -22,11 +22,11 @@ func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
 	clitest.Run(t, "a\nb\n", "publish", "--declare", "q", "--url", s.AMQP).Want(t, exit.OK, "2 messages published, 2 confirmed")
 	r := clitest.Run(t, "", "queues", "--api", s.HTTP).Want(t, exit.OK)
 	if !regexp.MustCompile(`/ +q +classic +running +2 +0 `).MatchString(r.Stdout) {
-		t.Errorf("the command queues printed %s, want q with 2 ready messages", r.Stdout)
+		t.Errorf("mirrormq queues printed %s, want q with 2 ready messages", r.Stdout)
 	}
 	r = clitest.Run(t, "", "status", "--api", s.HTTP).Want(t, exit.OK)
 	if !strings.Contains(r.Stdout, "2 ready, 0 unacknowledged") || !strings.Contains(r.Stdout, "leader") {
-		t.Errorf("status printed %s, want 2 ready messages and a leader", r.Stdout)
+		t.Errorf("mirrormq status printed %s, want 2 ready messages and a leader", r.Stdout)
 	}
 	clitest.Run(t, "", "log", "verify", data).Want(t, exit.Failure, "hint: stop the broker first")
 	s.End(t)

@@ -26,8 +26,9 @@ from. Settings without a counterpart become comments that say why. Use - for
 standard input. For users, queues and policies, use mirrormq definitions import.
 
 Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
-If leaving out a setting would weaken security, the command names it, writes no YAML
-and ends with exit code 2. To accept the weaker security, pass --allow-weaker.
+If leaving out a setting would weaken security, the command names that setting,
+writes no YAML and ends with exit code 2. To accept the weaker security, pass
+--allow-weaker.
 
 Examples:
    mirrormq translate /etc/rabbitmq/rabbitmq.conf > mirrormq.yaml
@@ -73,7 +74,7 @@ func translate(c *cli.Context, path string) error {
 }
 
 // tellLosses prints the important settings that were left out. It returns an error if leaving them
-// out weakens security, unless --allow-weaker is set.
+// out weakens security and --allow-weaker is not set.
 func tellLosses(c *cli.Context, left []rabbitconf.Left) error {
 	var risky int64
 	for _, l := range left {

@@ -1,8 +1,8 @@
-// Package storagetest makes a real broker's disk fail while clients publish. It checks that the data
-// which the broker reports as durable is on the device, not only in the page cache. There are two
+// Package storagetest makes a real broker's disk fail while clients publish. If the broker reports
+// data as durable, that data must be on the device, not only in the page cache. The tests cause two
 // faults:
-//   - The device is full but its file system does not know. Writes succeed, fsyncs fail, and the
-//     cache still shows the lost data.
+//   - The device is full, but its file system still sees free space. Writes succeed, fsyncs fail,
+//     and the cache still shows the lost data.
 //   - The file system is full, so writes fail partway.
 //
 // The test then frees space and restarts the broker, sometimes after a failed start. It publishes

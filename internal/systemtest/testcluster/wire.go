@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Mode says how a wire treats the bytes of one direction.
+// Mode says how a wire (a TCP proxy between two brokers) treats the bytes of one direction.
 type Mode uint8
 
 const (
@@ -118,7 +118,8 @@ func (w *wire) passes(there bool) bool {
 	}
 }
 
-// carry copies one direction until either end closes. It holds data back while the wire is silent.
+// carry copies the data of one direction until either end closes. It holds the data back while the
+// wire is silent.
 func (w *wire) carry(from, to net.Conn, there bool) {
 	defer from.Close()
 	defer to.Close()

@@ -12,8 +12,8 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 )
 
-// reader compares the brokers' content with a manifest. It requeues every message that it reads,
-// and updates its expectations accordingly.
+// reader compares the brokers' content with a manifest, which lists the expected content. The reader
+// requeues every message that it reads, and updates its expectations accordingly.
 type reader struct {
 	t        *testing.T
 	manifest *manifest
@@ -269,7 +269,7 @@ func (r *reader) use() {
 	}
 }
 
-// giveBackTooOften requeues a queue's first message until it exceeds the delivery limit.
+// giveBackTooOften requeues a queue's first message until that message exceeds the delivery limit.
 func (r *reader) giveBackTooOften(q *queueState) {
 	r.t.Helper()
 	limit := q.Arguments.table()["x-delivery-limit"].(int64)
