@@ -14,7 +14,7 @@ import (
 )
 
 // Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. The
-// argument is the default of --binary, the path of the mirrormq program that scenarios start.
+// argument is the default value of --binary. That flag names the mirrormq program to start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",
@@ -40,7 +40,7 @@ func brokerFlags(binary string) []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "broker", Value: "mirrormq", Usage: "broker to start: " + strings.Join(PeerNames, ", ")},
 		&cli.StringFlag{Name: "binary", Value: binary, Usage: "path of the mirrormq program to start"},
-		&cli.StringFlag{Name: "dir", Usage: "directory below which a started broker keeps its data (default: the system's temporary one)"},
+		&cli.StringFlag{Name: "dir", Usage: "directory below which a started broker keeps its data (default: the system's temporary directory)"},
 		&cli.BoolFlag{Name: "json", Usage: "print the report as JSON (durations in nanoseconds, sizes in bytes)"},
 	}
 }
@@ -54,7 +54,7 @@ func runningFlags() []cli.Flag {
 	}
 }
 
-// withTarget passes the broker that the flags select to the callback. It starts the broker if
+// withTarget calls the callback with the broker that the flags select. It starts that broker if
 // necessary.
 func withTarget(c *cli.Context, do func(target Target, dataDir string) error) error {
 	if urls := c.String("url"); urls != "" {

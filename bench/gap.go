@@ -2,8 +2,8 @@ package bench
 
 import "sync/atomic"
 
-// gap measures the longest interval between consecutive events. An interval counts only if it ends
-// after the gap is armed. A gap is safe for concurrent use.
+// gap measures the longest interval between consecutive events. An interval counts only if the
+// field "armed" is true when the interval ends. A gap is safe for concurrent use.
 type gap struct {
 	last, longest atomic.Int64 // nanoseconds on the clock of now(); 0 before the first event
 	armed         atomic.Bool

@@ -19,8 +19,8 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if the brokers are already running; the
-	// next field describes them in that case. The load generator neither starts nor stops them.
+	// Program is started for each measurement. It is nil if the brokers are already running. The next
+	// field then describes those brokers, and the load generator neither starts nor stops them.
 	Program launch.Program
 	running *Target
 	// driver returns the driver for a cluster of the given size. It is nil if any AMQP driver works.
@@ -28,9 +28,10 @@ type Peer struct {
 	// isNull marks a broker that forms no clusters and stores nothing. One instance stands in for a
 	// cluster of any size.
 	isNull bool
-	// leader returns the index of a queue's leader. The queue was declared at the first broker.
+	// leader returns the index of the broker that leads a queue. The queue must have been declared at
+	// the first broker.
 	leader func(ctx context.Context, c *launch.Cluster, queue string) (int, error)
-	// counters is nil if the broker exposes none.
+	// counters reads the broker's counters. It is nil if the broker exposes none.
 	counters func(context.Context, *launch.Cluster) (Counters, error)
 }
 
@@ -81,8 +82,8 @@ func (p Peer) version(ctx context.Context) (string, error) {
 	return launch.Version(ctx, p.Program), nil
 }
 
-// supports reports whether the peer can run the scenario. The null broker supports neither backlog nor
-// failover, and brokers that were already running must not be killed.
+// supports reports whether the peer can run the scenario. The null broker supports neither backlog
+// nor failover scenarios. Brokers that were already running must not be killed, which excludes failover.
 func (p Peer) supports(s Scenario) bool {
 	return !(p.isNull && s.Backlog) && !((p.isNull || p.running != nil) && s.KillAfter > 0)
 }
@@ -187,7 +188,7 @@ func plus(a, b int64) int64 {
 }
 
 // metric finds an unlabelled counter in Prometheus' text format. It returns -1 if the counter is
-// missing, as it may be in another build.
+// missing, which can happen with another build of mirrormq.
 func metric(text, name string) int64 {
 	lines := bufio.NewScanner(strings.NewReader(text))
 	for lines.Scan() {
@@ -226,9 +227,9 @@ func get(ctx context.Context, url string) ([]byte, error) {
 	return body, nil
 }
 
-// peersOf returns our build, followed by the peers in the list. NAME=PATH is another mirrormq
-// build, and NAME=URL is a running broker. It skips peers that are not installed, and returns the
-// reason for each skipped peer in its second result.
+// peersOf returns our build of mirrormq, followed by the peers in the list. An item NAME=PATH is
+// another mirrormq build, and an item NAME=URL is a running broker. peersOf skips peers that are not
+// installed. Its second result holds the reason for each skipped peer.
 func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []error, err error) {
 	named, err := splitAgainst(list)
 	if err != nil {

@@ -63,7 +63,7 @@ func expectAll(p *bt.Raw, n int, body func(int) string) {
 	}
 }
 
-// forgetful keeps only one in three of a group's entries in memory.
+// forgetful simulates a cache that holds only every third entry of a group.
 type forgetful struct{ queuegroup.Bodies }
 
 func (f forgetful) Recent(index uint64) ([]byte, bool) {

@@ -21,8 +21,8 @@ func fromProducer(producer string, sequence int64, others ...amqp.Table) func(*a
 	}
 }
 
-// The leader dies with unreplicated publishes. The producer republishes all unconfirmed messages
-// through the other brokers, and some confirmed ones too.
+// The leader dies before it has replicated some publishes. The producer republishes all unconfirmed
+// messages through the other brokers, and some confirmed ones too.
 func TestProducerFailsOverToOtherBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -47,8 +47,8 @@ func TestProducerFailsOverToOtherBrokers(t *testing.T) {
 	third.ExpectSequences("q", 1, 2, 3, 4, 5, 6, 7)
 }
 
-// A broker freezes while it holds a client's publishes. It wakes up after the client has
-// republished them through another broker.
+// A broker freezes while it holds a client's publishes. The broker resumes after the client has
+// republished the messages through another broker.
 func TestALateDuplicateIsIgnored(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -78,9 +78,9 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	other.ExpectSequences("q")
 }
 
-// Only the commit shows whether a producer's publish is a duplicate. So the confirm waits for the
-// commit, even if the ack quorum is less than a majority. A duplicate follows the original in the
-// log, so the original is at least as durable as the duplicate.
+// The broker learns only at the commit whether a producer's publish is a duplicate. So the confirm
+// waits for the commit, even if the ack quorum is less than a majority. A duplicate comes after the
+// original in the log, so the original is at least as durable as the duplicate.
 func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

@@ -88,12 +88,13 @@ type simulation struct {
 	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
 	processor    simProcessor
 	posted       simPosts
-	// "calm" is true once no more faults are injected. "ending" is true once clients start no new work.
+	// The first flag below is true once no more faults are injected. The second is true once clients
+	// start no new work.
 	calm, ending, populated, over bool
 	// lull is the time until which clients stay idle, so that groups become quiescent.
 	lull time.Duration
-	// "troubled" is the last time when running brokers lost contact; such a loss allows redeliveries.
-	// "paused" is the last time when a broker was paused.
+	// The first time below is when running brokers last lost contact; such a loss allows
+	// redeliveries. The second is when a broker was last paused.
 	troubled, paused time.Duration
 
 	publishers, channels uint64 // counters for client names
@@ -200,7 +201,7 @@ func inBubble(t *testing.T, seed uint64, plan simPlan, play func(*simulation)) {
 	})
 }
 
-// shut stops all remaining goroutines, however the run ended.
+// shut stops all remaining goroutines, no matter how the run ended.
 func (s *simulation) shut() {
 	s.processor.end()
 	s.over = true
@@ -214,8 +215,8 @@ func (s *simulation) shut() {
 	s.posted.take()
 }
 
-// simPosts holds actions that background goroutines pass to the driver. They run before the next
-// event, in an order that does not depend on scheduling.
+// simPosts holds actions that background goroutines pass to the driver. The actions run before the
+// next event, in an order that does not depend on scheduling.
 type simPosts struct {
 	mu      sync.Mutex
 	waiting []simPost
@@ -244,14 +245,14 @@ func (p *simPosts) take() {
 	}
 }
 
-// beside begins a section in which a background goroutine accesses the simulation while the driver
-// sleeps. The section must not call broker code, which may block: see simProcessor.
+// beside begins a section of code in which a background goroutine accesses the simulation while the
+// driver sleeps. The section must not call broker code, which may block: see simProcessor.
 func (s *simulation) beside() {
 	s.processor.hold()
 	s.now = time.Since(simStart)
 }
 
-// besides ends the section that the method beside began.
+// besides ends the section that simulation.beside began.
 func (s *simulation) besides() { s.processor.release() }
 
 type simLogWriter struct{ s *simulation }
@@ -261,7 +262,7 @@ func (w simLogWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// after schedules the function "do" to run after the duration d.
+// after schedules a function to run after the duration d.
 func (s *simulation) after(d time.Duration, do func()) {
 	s.next++
 	heap.Push(&s.events, simEvent{s.now + d, s.next, do})
@@ -404,8 +405,8 @@ func (s *simulation) heal() {
 	s.model.final()
 }
 
-// until runs events until the function "holds" returns "". It fails the run if that takes longer
-// than limit.
+// until runs events until the callback returns "". It fails the run if that takes longer than the
+// given limit.
 func (s *simulation) until(limit time.Duration, what string, holds func() string) {
 	deadline := s.now + limit
 	why := "?"
@@ -453,7 +454,7 @@ func (s *simulation) settled() string {
 		}
 		for g, w := range p.broker.gateways.All() {
 			if leader, term := w.Known(); g < entry.Volatile && leader == "" {
-				return fmt.Sprintf("%s has no leader of group %d: %q in term %d", b.name, g, w.Leader(), term)
+				return fmt.Sprintf("%s knows no leader of group %d (its gateway uses %q, in term %d)", b.name, g, w.Leader(), term)
 			}
 		}
 	}

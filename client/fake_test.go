@@ -158,7 +158,7 @@ func (c *fakeConn) play() error {
 	}
 }
 
-// answers holds fixed replies to the methods whose arguments don't matter here.
+// This map holds fixed replies to the methods whose arguments the fake broker ignores.
 var answers = map[amqp.MethodID]amqp.Method{
 	amqp.IDConnectionStartOk: &amqp.ConnectionTune{ChannelMax: 100, FrameMax: 131072},
 	amqp.IDConnectionTuneOk:  nil,

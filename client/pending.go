@@ -20,14 +20,14 @@ type pending struct {
 
 	// The producer's mutex guards the following fields until the message has ended.
 	confirmation *amqp.DeferredConfirmation // nil until the message is sent
-	sent         bool                       // true if sent at least once, perhaps on an earlier connection
+	sent         bool                       // true if the message was sent at least once, perhaps on an earlier connection
 	ended        bool
 	err          error            // the result; set when the message ends
 	returned     *UnroutableError // set if the broker returned the message
 	gone         bool             // true if only the caller of Publish still refers to the record
 	generation   *generation
-	// nacks counts prompt nacks (see promptNack). The two times are the earliest time for the next
-	// retry after a nack, and the time of the previous such retry.
+	// nacks counts the nacks that arrived promptly (see promptNack). The first time below is the
+	// earliest time for the next retry after a nack. The second is the time of the previous such retry.
 	nacks          int
 	retryAt, again time.Time
 }
@@ -129,8 +129,8 @@ func (d *deque) pop() *pending {
 	return r
 }
 
-// remove takes a message out of the middle, and reports whether it was there.
-// O(n).
+// remove takes a message out of the deque at any position, and reports whether the message was
+// there. O(n).
 func (d *deque) remove(r *pending) bool {
 	for i := range d.len {
 		if d.at(i) != r {

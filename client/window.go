@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// window bounds the unconfirmed messages, in count and bytes. Callers wait while it is full, and
-// are admitted in order of arrival.
+// window limits the number and the total size of unconfirmed messages. Callers wait while the window
+// is full, and are admitted in order of arrival.
 type window struct {
 	slots    chan struct{}
 	maxBytes int64

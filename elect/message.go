@@ -34,25 +34,26 @@ type Message struct {
 	Group entry.GroupID
 	// Term is the sender's term, or the term of the leader that the message names.
 	Term uint64
-	// Round is the number of the sender's round, or of the round to which the sender objects.
+	// Round is the number of the sender's election round, or of the round to which the sender objects.
 	Round uint64
 	// Last is the position of the last entry in the sender's log.
 	Last entry.Position
-	// Fenced is whether the sender refuses leaders of terms below Round.
+	// Fenced is true if the sender refuses leaders whose term is below Message.Round.
 	Fenced bool
-	// NeedsFences is whether the round must wait for positions that have Fenced set. That is the case
-	// if the group uses an ack quorum above 1 and below the majority.
+	// NeedsFences is true if the round must wait for messages that report a log position with Fenced
+	// set. That is the case if the group uses an ack quorum above 1 and below the majority.
 	NeedsFences bool
-	// Unfit is whether the sender's log hangs or its broker is being stopped.
+	// Unfit is true if the sender's log hangs or the sender's broker is being stopped.
 	Unfit bool
-	// Campaigning is whether the sender has asked for votes in Term.
+	// Campaigning is true if the sender has asked for votes in Message.Term.
 	Campaigning bool
-	// Reason is set for Transferring and Elected.
+	// Reason is set in messages of the kinds Transferring and Elected.
 	Reason Reason
-	// Name is the living leader in a LeaderAlive message, and otherwise the broker that gets leadership.
+	// Name is the live leader in a LeaderAlive message. In other kinds it is the broker that gets the
+	// leadership.
 	Name string
-	// Promotion is set for Elected, and nil otherwise. Its Group, Term and Reason are copied from the
-	// message; When is not sent.
+	// Promotion is set in messages of the kind Elected, and is nil in all others. Its fields Group, Term
+	// and Reason are copied from the message. Promotion.When is not sent.
 	Promotion *Promotion
 }
 
@@ -60,8 +61,8 @@ const (
 	version      = 1
 	kindBeats    = 'b'
 	kindMessages = 'm'
-	// kindQuiescentBeats marks a datagram in which each beat has an extra byte. MirrorMQ 0.1.0 can't
-	// read such datagrams.
+	// kindQuiescentBeats marks a datagram of beats (heartbeats) in which each beat has an extra byte.
+	// MirrorMQ 0.1.0 can't read such datagrams.
 	kindQuiescentBeats = 'q'
 
 	maxName   = 255
@@ -73,7 +74,7 @@ var ErrMessage = errors.New("elect: malformed datagram")
 
 // AppendMessage appends m to the datagram dst, which must be empty or already contain messages.
 //
-// REQUIRES: an Elected message has its Promotion.
+// REQUIRES: if m is of the kind Elected, m.Promotion is not nil.
 func AppendMessage(dst []byte, m Message) []byte {
 	if len(dst) == 0 {
 		dst = append(dst, version, kindMessages)

@@ -11,8 +11,8 @@ import (
 )
 
 // recovery opens a data directory. It loads the checkpoints, then the segments. If a segment has a
-// valid side index (a file that lists its records), recovery reads that file instead. It repairs a
-// torn tail and refuses to open a damaged log.
+// valid side index (a file that lists the segment's records), recovery reads that file instead of
+// the segment. Recovery repairs a partly written tail, and refuses to open a damaged log.
 type recovery struct {
 	dir             string
 	files           files
@@ -20,7 +20,7 @@ type recovery struct {
 	limit           int64 // segment size in bytes
 	catalog         *catalog
 	side            sideIndex // side index of the newest segment
-	syncedRecordDue bool      // the newest record is not of kindSynced, so the writer must add a record of that kind
+	syncedRecordDue bool      // true if the writer must add a kindSynced record, because the newest record has another kind
 	repaired        int64
 	tailRewritten   bool // rewriteTail was called
 
@@ -58,9 +58,9 @@ func (r *recovery) run() error {
 
 // loadSegments adds every record to the catalog, oldest segment first.
 func (r *recovery) loadSegments() error {
-	// The previous process may have died before the newest segment's name was durable. Sync the
-	// directory now, since the code below may write the preceding segment's side index, and that index
-	// must not exist before the name is durable. See writeAndSync.
+	// The previous process may have died before the newest segment's directory entry was durable.
+	// The code below may write the side index of the preceding segment, and that index must not exist
+	// before the directory entry is durable. So sync the directory now. See writeAndSync.
 	if err := r.files.syncDir(r.catalog.dir); err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (r *recovery) loadSegments() error {
 			return err
 		}
 		if next := s.first + s.count; next != firsts[k+1] {
-			// Don't fail yet: a later record of kindFront may say that the missing segments were dropped.
+			// Don't fail yet: a later kindFront record may say that compaction dropped the missing segments.
 			r.gapEnd = firsts[k+1]
 			r.gap = &DamagedError{File: filepath.Join(r.catalog.dir, segmentName(next)), Reason: fmt.Sprintf("missing between segments %d and %d", first, firsts[k+1])}
 		}
@@ -145,16 +145,16 @@ func (r *recovery) rebuild(s *segment) (*sideIndex, error) {
 	return side, nil
 }
 
-// save writes a side index, and only logs a failure. A missing side index just makes the next Open
-// slower, and a full disk must not prevent opening.
+// save writes a side index. It logs a failure and does not return it, because a missing side index
+// only makes the next Open slower, and a full disk must not prevent opening the log.
 func (r *recovery) save(side *sideIndex) {
 	if err := side.save(r.files, r.indexDir()); err != nil {
 		r.logger.Warn("side index not written", "segment", segmentName(side.first), "error", err)
 	}
 }
 
-// begin creates an empty newest segment. With the option AllowEmpty, tidwall/wal continues at the
-// sequence number in the segment's file name. REQUIRES: the preceding segment is durable.
+// begin creates an empty newest segment. The library tidwall/wal, with its option AllowEmpty, continues
+// at the sequence number in the segment's file name. REQUIRES: the preceding segment is durable.
 func (r *recovery) begin(first uint64) error {
 	s := r.catalog.addSegment(first)
 	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
@@ -166,9 +166,9 @@ func (r *recovery) begin(first uint64) error {
 	return errors.Join(f.Close(), r.files.syncDir(r.catalog.dir))
 }
 
-// removeDroppedSegments removes segments that a crash left on disk, although a record of kindFront
-// says that they were dropped. It returns true if there were any. Loading then has to start again,
-// since the catalog already holds dead entries from those segments.
+// removeDroppedSegments removes segments that compaction dropped but that a crash left on disk. A
+// kindFront record says which segments were dropped. It returns true if it removed any. Loading then
+// has to start again, since the catalog already holds obsolete entries from those segments.
 func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {
@@ -188,8 +188,8 @@ func (r *recovery) removeDroppedSegments() (bool, error) {
 }
 
 // unlinkSegments removes dropped segments, oldest first, and then their side indexes. A power
-// failure may undo some of the removals and not others. That is harmless, because Open removes all
-// segments that a record of kindFront declares dropped.
+// failure may undo some of the removals and not others. That is harmless, because a kindFront record
+// lists the segments as dropped, so Open removes them again.
 func unlinkSegments(files files, dir, indexDir string, segments []*segment) error {
 	for _, s := range segments {
 		if err := files.remove(s.path); err != nil {

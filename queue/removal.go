@@ -10,7 +10,7 @@ import (
 // Cause is the reason why a message leaves its queue although no consumer acked it.
 type Cause uint8
 
-// The causes. Their values are in the log: never change one.
+// The causes. Their values are stored in the log, so never change them.
 const (
 	Expired       Cause           = iota // its time to live has passed
 	DeliveryLimit                        // it was requeued more often than the queue allows
@@ -28,16 +28,17 @@ func (c Cause) String() string {
 }
 
 // Removable calls fn, by queue and cause, with the messages that must be removed without a
-// consumer's ack. From then on these messages are in the state "settling". The caller dead-letters
-// them if the queue has a dead-letter exchange, and proposes their Settle. fn may keep the ranges,
-// which are unordered.
+// consumer's ack. From then on these messages are in the state "settling". The caller must
+// dead-letter them if the queue has a dead-letter exchange, and must propose a Settle op for them.
+// fn may keep the ranges, which are unordered.
 //
-// Call it after each dispatch, and periodically while idle, since messages expire. A new leader
-// must first restore all unacked messages with RestoreUnacked. O(1) if there is nothing to remove.
+// Call Removable after each dispatch, and periodically while idle, since messages expire. A new
+// leader must first restore all unacked messages with RestoreUnacked. Removable takes O(1) time if
+// there is nothing to remove.
 //
 // Messages expire at the head of their queue, as in RabbitMQ's quorum queues. An expired message
-// behind an unexpired one stays in the queue, but is never delivered. Messages don't expire while
-// they are unacked or wait for a higher high-water mark.
+// behind an unexpired one stays in the queue, but is never delivered. A message doesn't expire while
+// it is unacked, or while its delivery waits for the high-water mark to rise.
 func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entry.Range)) {
 	d.removeInherited()
 	d.removeExpired()
@@ -55,7 +56,7 @@ func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entr
 	d.removable = d.removable[:0]
 }
 
-// noteRemovable adds a settling message to the list for the next call of Removable.
+// noteRemovable adds a message in the state "settling" to the list for the next call of Removable.
 func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	if !dq.hasRemovable {
 		dq.hasRemovable = true
@@ -64,8 +65,8 @@ func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	dq.removable[why] = entry.AppendID(dq.removable[why], entry.MessageID(id))
 }
 
-// removalCause reports whether every leader must remove a message, and why. That is the case if the
-// message was dropped, or was requeued too often.
+// removalCause reports whether the replicated state requires the removal of a message, and why.
+// It does if the message was dropped for the length limit, or was requeued too often.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
@@ -73,8 +74,8 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit && !q.departed
 }
 
-// removeByCount removes the messages of a range that have a removalCause and no owner.
-// O(messages of the range).
+// removeByCount removes each message in a range that has no owner and for which removalCause
+// reports a cause. Its cost is linear in the number of messages in the range.
 func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 	dq.state.messages.each(uint64(in.First), func(id uint64, r record) bool {
 		if id > uint64(in.Last) {

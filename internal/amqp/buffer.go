@@ -17,7 +17,7 @@ type buffer struct {
 	tier  int
 }
 
-// takeBuffer returns a buffer of the tier.
+// takeBuffer returns a buffer of the given tier.
 func takeBuffer(tier int) *buffer {
 	if b, ok := bufferPools[tier].Get().(*buffer); ok {
 		return b

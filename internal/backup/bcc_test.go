@@ -40,7 +40,7 @@ func TestBCCKeysAreKeptInASectionThatOlderReleasesSkip(t *testing.T) {
 		}
 	}
 	if err := r.Next(&m); !errors.Is(err, io.EOF) {
-		t.Errorf("after the last message: %v, want io.EOF", err)
+		t.Errorf("after the last message, Next returned %v, want io.EOF", err)
 	}
 	for k, payload, err := sections.next(); err == nil; k, payload, err = sections.next() {
 		if k < kindsToSkip && bytes.Contains(payload, []byte("secret")) {

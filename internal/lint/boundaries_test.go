@@ -18,8 +18,8 @@ import (
 // brokertest is the harness of the broker's tests. Only tests use its names.
 const brokertest = "broker/internal/brokertest"
 
-// The table below lists, for each package of the broker, the packages that it may import. Think
-// twice before you add a dependency.
+// This table lists, for each package of the broker, the packages that it may import. Think twice
+// before you add a dependency.
 var below = map[string][]string{
 	"broker/internal/raftgroup":   {},
 	"broker/internal/queueargs":   {},
@@ -55,7 +55,7 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 		}
 		allowed, listed := below[s.room]
 		if !listed {
-			t.Errorf("%s: add %s and its allowed imports to the table below", s.path, s.room)
+			t.Errorf("%s: add %s and its allowed imports to the table in boundaries_test.go", s.path, s.room)
 		}
 		for _, imported := range importNames(s) {
 			if name, ok := strings.CutPrefix(imported, module+"/"+inside); ok && !slices.Contains(allowed, name) {
@@ -65,8 +65,8 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 	}
 }
 
-// The list "values" names plain data structs, such as messages and results, whose fields other
-// packages may use. Every Config struct also counts as a value. Other structs are used only through
+// This list names plain data structs, such as messages and results. Other packages may use the
+// fields of these structs and of every Config struct. All other structs may be used only through
 // their methods.
 var values = []string{
 	"alarms.Resources", "backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
@@ -125,7 +125,7 @@ func TestBrokerPackagesHideTheirInternals(t *testing.T) {
 // outsideUse records where other packages use a name.
 type outsideUse struct {
 	production, test string // the position of one use, or "" if there is none
-	field            string // the struct, "package.Type", if the name is a field
+	field            string // if the name is a field: its struct type, as "package.Type"
 }
 
 // usesOfTheBroker returns the names in broker/internal that other packages use, keyed by

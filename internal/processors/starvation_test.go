@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// writeSchedule writes schedstat files for four threads whose times add up to total.
+// writeSchedule writes schedstat files for four threads whose times add up to the given total.
 func writeSchedule(t *testing.T, threads string, total schedule) {
 	t.Helper()
 	for id := range 4 {
@@ -30,11 +30,11 @@ func TestRunQueueDelayDistinguishesStarvedFromIdle(t *testing.T) {
 		schedule    schedule
 		want        bool
 	}{
-		"idle":                            {sampleEvery, 0, schedule{20 * ms, 200 * ms}, false},
-		"sharing the CPU fairly":          {sampleEvery, 0, schedule{1500 * ms, 2500 * ms}, false},
-		"starved":                         {sampleEvery, 0, schedule{100 * ms, 4000 * ms}, true},
-		"an overdue Look samples at once": {400 * ms, 350 * ms, schedule{4 * ms, 360 * ms}, true},
-		"stopped, but not starved":        {3000 * ms, 2950 * ms, schedule{4 * ms, 4 * ms}, false},
+		"idle":                   {sampleEvery, 0, schedule{20 * ms, 200 * ms}, false},
+		"sharing the CPU fairly": {sampleEvery, 0, schedule{1500 * ms, 2500 * ms}, false},
+		"starved":                {sampleEvery, 0, schedule{100 * ms, 4000 * ms}, true},
+		"an overdue call of Look samples at once": {400 * ms, 350 * ms, schedule{4 * ms, 360 * ms}, true},
+		"stopped, but not starved":                {3000 * ms, 2950 * ms, schedule{4 * ms, 4 * ms}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, now := Starvation{threads: t.TempDir()}, time.Now()

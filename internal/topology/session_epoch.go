@@ -6,15 +6,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// SessionEpochLevel is the format level from which users have session epochs.
+// SessionEpochLevel is the lowest format level at which users have session epochs.
 const SessionEpochLevel = 2
 
 // SessionEpoch returns a number that is part of the signature of a user's web sessions. The number
 // rises whenever the sessions must end. It is 0 while the format level is below SessionEpochLevel.
 // Definitions and backups don't include it.
 //
-// A new or changed user gets the log entry's index as its epoch. A deleted and recreated user
-// therefore never repeats an epoch, and the state need not remember deleted users.
+// The epoch of a new or changed user is the index of the log entry that made the change. A user
+// that is deleted and recreated therefore never repeats an epoch, and the state need not remember
+// deleted users.
 func (s *State) SessionEpoch(name string) uint64 {
 	if u := s.users[name]; u != nil {
 		return u.sessionEpoch
@@ -36,7 +37,7 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseSessionEpoch ends the user's sessions that have a lower epoch.
+// AppendRaiseSessionEpoch appends an op that ends the user's sessions that have a lower epoch.
 //
 // REQUIRES: the format level is at least SessionEpochLevel. The given epoch is at most the
 // user's current epoch plus one, so that an epoch never exceeds the log entry's index.

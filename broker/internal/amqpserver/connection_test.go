@@ -19,7 +19,7 @@ func (silentGroup) Submit(*gateway.Submission) {}
 
 func (silentGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 
-// A connection whose reader waits for a group without a majority can still be closed.
+// A connection can be closed even while its reader waits for a group that has no majority.
 func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 	s := newTestServer(withQueue(t, "q"), silentGroup{})
 	client, socket := net.Pipe()

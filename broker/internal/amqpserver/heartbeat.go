@@ -13,8 +13,8 @@ var errHeartbeat = errors.New("missed heartbeats from client")
 
 // heartbeat sends a heartbeat frame when nothing else was sent for half an interval, and ends the
 // connection when nothing was received for two intervals. It counts bytes, not frames, because a
-// large frame may take more than two intervals to arrive. It has no goroutine, so an idle
-// connection costs it only a timer. A "beat" is one firing of that timer.
+// large frame may take more than two intervals to arrive. An idle connection needs only a timer for
+// this, not a goroutine. A "beat" is one firing of that timer.
 type heartbeat struct {
 	mu struct {
 		sync.Mutex
@@ -22,7 +22,7 @@ type heartbeat struct {
 		stopped bool
 	}
 	period         time.Duration // half an interval
-	received, sent uint64        // the connection's counts at the last beat; owned by the timer
+	received, sent uint64        // the connection's traffic counters at the last beat; owned by the timer
 	quiet          int           // beats since something was received; owned by the timer
 }
 
@@ -70,7 +70,7 @@ func (h *heartbeat) beat(c *connection) {
 
 // socketState is the kernel's view of a socket.
 type socketState struct {
-	known      bool   // the operating system provides the other fields
+	known      bool   // true if the operating system provides the other fields
 	unread     uint64 // bytes that have arrived and are not read
 	unanswered bool   // the client's host doesn't acknowledge what the broker sends
 }
@@ -81,10 +81,11 @@ const mayBeFull = 8 << 10
 
 // isAlive reports whether the client gave a sign of life since the last beat.
 //
-// A stalled connection, which waits for something inside this broker, doesn't read its socket. So
-// bytes count as soon as the kernel receives them. Once the socket is full, the client's heartbeats
-// are stuck behind its publishes. The client then counts as alive as long as its host acknowledges
-// the broker's heartbeats. The same applies to a client that pauses its heartbeats.
+// A connection is stalled while it waits for something inside this broker. A stalled connection
+// doesn't read its socket, so bytes count as a sign of life as soon as the kernel receives them.
+// Once the socket is full, the client's heartbeats are stuck behind its publishes. The client then
+// counts as alive as long as its host acknowledges the broker's heartbeats. The same applies to a
+// client that pauses its heartbeats.
 func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 	before := h.received
 	h.received = c.reader.Received()

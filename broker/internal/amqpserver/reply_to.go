@@ -31,7 +31,7 @@ const (
 // isReplyQueue reports whether the argument is the name of a reply queue.
 func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
 
-// WithoutReplyQueues returns queues without the reply queues. It reuses the slice.
+// WithoutReplyQueues removes the reply queues from a list of queues. The result reuses the slice.
 func WithoutReplyQueues(queues []*topology.Queue) []*topology.Queue {
 	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) })
 }
@@ -103,7 +103,7 @@ func (ch *channel) declareReplyTo(m *amqp.QueueDeclare) error {
 }
 
 // withReplyQueue replaces replyTo in a request's properties by the name of the channel's
-// reply queue. The result is valid until the channel's next content.
+// reply queue. The result is valid until the channel receives its next message.
 func (ch *channel) withReplyQueue(properties amqp.RawProperties) (amqp.RawProperties, error) {
 	if properties.Flags()&amqp.FlagReplyTo == 0 {
 		return properties, nil

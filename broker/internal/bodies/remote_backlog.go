@@ -109,8 +109,8 @@ type served struct {
 	idle    *time.Timer
 }
 
-// ServeCopy answers a request from another broker that is reading a local backlog. It reads the
-// disk and waits for the link on a separate goroutine.
+// ServeCopy answers a request from another broker that is reading a local backlog. A separate
+// goroutine reads from the disk and waits until the link can take the answer.
 func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	key, r := servedKey{to, m.Call}, m.CopyRequest()
 	switch {

@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// mismatchDelay delays the stop of a misconfigured broker, so that the others learn the reason.
+// mismatchDelay is how long a misconfigured broker waits before it stops, so that the other brokers
+// can learn the reason.
 const mismatchDelay = time.Second
 
 // checkLayout compares this broker's numbers of copies and groups with another broker's. Brokers
@@ -39,7 +40,7 @@ func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
 	if level > 0 || phase != PhaseUnknown || !c.firstMismatch(name) {
 		return
 	}
-	err := fmt.Errorf("broker %s runs release 0.1.0, which can't work beside this one: upgrade all brokers to 0.2.0 first, or stop all and start them with this release", name)
+	err := fmt.Errorf("broker %s runs release 0.1.0, which can't work in one cluster with this release: upgrade all brokers to 0.2.0 first, or stop all and start them with this release", name)
 	if c.Broker.Ready() || c.Layout.Members().Version > 0 {
 		c.Logger.Error("another broker runs an incompatible release", "err", err)
 	} else {

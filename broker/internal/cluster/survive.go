@@ -13,13 +13,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrLost stops a broker whose cluster lost its majority and was recovered from another broker's data.
-var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and was recovered from another broker: the data here were left out and are unchanged")
+// ErrLost stops a broker if its cluster lost the majority and was then recovered from the data of
+// another broker.
+var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and was recovered from another broker: the recovery did not use or change this broker's data")
 
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
-// ReadSurvivor reads the layout of a stopped cluster member. If name is "", it tries to infer the
-// broker's name from the data directory. OpenLayout describes the last two arguments.
+// ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
+// ReadSurvivor tries to infer it from the data directory. OpenLayout describes the last two arguments.
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -67,8 +68,8 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 	return m, nil
 }
 
-// Survivor returns the member list of a new cluster founded on this broker's data. All other brokers
-// are marked as lost. The argument is this broker's backbone address; "" keeps the previous address.
+// Survivor returns the member list of a new cluster that is founded on this broker's data. All other
+// brokers are marked as lost. The argument is this broker's backbone address; "" keeps the previous one.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
 	next := known.NextVersion()
@@ -86,7 +87,7 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 				b.Backbone = address
 			}
 			if b.Backbone == "" {
-				return nil, errors.New("the data have no address at which others reach this broker: name its --backbone HOST:PORT")
+				return nil, errors.New("the data contain no address at which other brokers can reach this broker: give one with --backbone HOST:PORT")
 			}
 			if !slices.Contains(b.RaftIDs, m.id) {
 				b.RaftIDs = append(slices.Clone(b.RaftIDs), m.id)
@@ -102,7 +103,7 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 // recoveryFile exists in the data directory while a recovery is rewriting the data.
 const recoveryFile = "recovering"
 
-var errRecovering = errors.New("mirrormq recover was interrupted: do it again before this broker starts")
+var errRecovering = errors.New("mirrormq recover was interrupted: run it again before you start this broker")
 
 // KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
 // can't start until EndRecovery is called.

@@ -8,18 +8,19 @@
 // A Client keeps a copy of the state that the leader holds only in memory: submissions without a
 // result, consumers, and each channel's unacked messages. It sends that state to each new leader.
 // AMQP clients therefore see the loss of a leader or a link only as a delay: no publish is lost or
-// enqueued twice, and no consumer gets a message twice. Submissions carry (session, sequence), so
-// the state machine can ignore duplicates. A session is one run of a broker's process.
+// enqueued twice, and no consumer gets a message twice. Each submission carries a session id and a
+// sequence number, so the state machine can ignore duplicates. A session is one run of a broker's
+// process.
 //
-// The Server has a Session for each broker's Client, including the leader's own broker. It passes
-// submissions to the group's raftgroup.Loop, and requests about consumers to its Handler,
-// queuegroup.Group. The topology group has no consumers and uses NoHandler.
+// The Server has a Session for the Client of each broker, including the leader's own broker. The
+// Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
+// Handler, which is a queuegroup.Group. The topology group has no consumers and uses NoHandler.
 //
 // A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
 // Brokers use the same struct for cluster messages that concern no group.
 //
-// A submission takes the same path to a local and to a remote leader. Client.Submit keeps the
-// Submission and sends a MsgSubmit. Session.submit makes the leader's raftgroup.Submission from it,
+// A submission takes the same path whether the leader is local or remote. Client.Submit keeps the
+// Submission and sends a MsgSubmit. Session.submit turns that message into a raftgroup.Submission,
 // and Session.report passes the outcome back to Client.completed.
 //
 // # Guide to the files
@@ -28,13 +29,13 @@
 //
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
-//	a consumer is attached, credited or detached    client_consumers.go: Client.Attach, Credit, Detach
+//	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
 //	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
 //	deliveries, results and answers arrive          client_receive.go: Client.Receive
 //	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
 //	an in-memory group is lost with its broker      client_gone.go: Client.GiveUp
-//	this broker was paused: who owns a delivery?    ownership.go: Client.OwnershipOf
+//	deliveries are checked after a pause            ownership.go: Client.OwnershipOf
 //
 // On the leader:
 //
@@ -47,12 +48,13 @@
 //
 // # Messages
 //
-// All messages about a group carry Group and Term. The receiver ignores messages from other terms.
-// A call carries a number in Call. Its single answer is a MsgReply with the same number. Each kind
-// of message is documented at its constructor. Values that have no field of their own are read with
-// a reader method for that kind. These files have the constructors and readers:
+// All messages about a group carry the fields Group and Term. The receiver ignores messages from other
+// terms. A call (a request that expects an answer) carries a number in Message.Call. The single answer
+// is a MsgReply with the same number. Each kind of message is documented at its constructor. If a
+// value has no field of its own, a reader method for that kind of message returns it. These files
+// have the constructors and readers:
 //
-//	a session: greeting, submissions, deliveries, credit    message_session.go
+//	a session's start, submissions, deliveries and credit   message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go
 //	bodies and backlogs from another broker's copy          message_bodies.go
 //	progress, status and incarnations of brokers            message_cluster.go
@@ -65,18 +67,17 @@
 //  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
 //     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
 //     first), MsgResumed, and the calls that have no answer yet.
-//  3. The Server delivers nothing yet: it is recovering. It waits until the Client of
-//     every live broker has sent MsgResumed and their resubmissions are applied.
-//     It waits up to RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker,
-//     and SuspectTimeout for a previous leader that fell silent. While the log lists a session
-//     that has not resumed, the Server also waits for brokers that the Server's broker has not
-//     reached since startup.
+//  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every live
+//     broker has sent MsgResumed, and until the resent submissions are applied. It waits up to
+//     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
+//     for a previous leader that fell silent. As long as a session in the log has not resumed,
+//     the Server also waits for brokers that its own broker has not reached since startup.
 //  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
 //
 // An earlier leader may have dismissed a session, that is, ended it and requeued its messages. The
-// session may still claim those messages, although other consumers have received them since. The
-// Server examines that session's claims last, after the resubmissions of all
-// other sessions are applied.
+// session may still report those messages as its own (a claim), although other consumers have
+// received them since. The Server examines that session's claims last, after the resent submissions
+// of all other sessions are applied.
 //
 // # A link is broken
 //
@@ -96,11 +97,11 @@
 // hold deliveries that have since gone to other consumers. The broker's clock may not show the
 // pause, so the broker also assumes a pause when its links to all other brokers break at once.
 //
-//  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
-//     received in an earlier epoch and have not yet written to their sockets.
+//  1. pause.Detector detects the pause and raises its epoch. Connections hold back deliveries that
+//     they received in an earlier epoch and have not yet written to their sockets.
 //  2. The Client asks whether its session has survived (client_pause.go). If not, the Client
 //     resumes, and reports the pause in MsgResumed.
-//  3. For such a resume the Server commits an entry, which proves that it still leads. Then it
+//  3. When a Client reports a pause, the Server commits an entry to prove that it still leads. Then it
 //     sends MsgReassigned for messages that the channels no longer own, followed by MsgResumed.
 //  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
 //     owned deliveries and drop the rest.

@@ -1,7 +1,7 @@
 // Package messages lets operators browse single messages without changing them, and move them to
 // other queues.
 //
-// The leader of the queue's group both browses and moves. Each request covers one part of the queue.
+// Both operations run on the leader of the queue's group. Each request covers one part of the queue.
 // The caller continues where the last answer ended, on whichever broker is the leader by then. Brokers
 // keep no state between requests.
 //
@@ -12,8 +12,8 @@
 //	         3. settle the messages that arrived, and release the claim on the others
 //
 // If the leader is lost between steps 2 and 3, a message is in its source queue and may also be in
-// its target. When the caller continues, the message is published again. The target recognizes the
-// sequence and drops the duplicate, and the message is then settled.
+// its target queue. When the caller continues, the message is published again. The target queue
+// recognizes the sequence number and drops the duplicate. The original is then settled.
 package messages
 
 import (
@@ -84,8 +84,8 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns messages of a queue. The last two arguments limit the number of messages, and the
-// number of bytes that are returned of each body.
+// Browse returns messages of a queue. The last two arguments limit the number of messages and the
+// number of bytes per body.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive

@@ -21,7 +21,7 @@ func HashPassword(password string) []byte {
 }
 
 // MakeFirstUser replaces the user "guest" with an administrator. It does nothing if another user
-// exists or the name is empty.
+// exists or if the given name is empty.
 // Several brokers of a cluster may call it at the same time.
 // REQUIRES: the local topology is up to date.
 func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {

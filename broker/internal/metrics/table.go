@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// table lists all metrics: the kind, MirrorMQ's name, RabbitMQ's name, the help text and the
-// reading. It omits RabbitMQ's metrics about Erlang and about its disk format.
+// table lists all metrics. A row holds the kind, MirrorMQ's name, RabbitMQ's name, the help text and
+// the way to read the value. The table omits RabbitMQ's metrics about Erlang and RabbitMQ's disk format.
 var table = []family{
 	{standard, "connection_churn_metrics", []metric{
 		{counter, "connections_opened_total", "connections_opened_total", "Client connections opened.", total(func(t totals) uint64 { return t.ConnectionsOpened })},
@@ -127,13 +127,13 @@ var table = []family{
 		{counter, "", "message_size_bytes", "Sizes of the bodies of published messages.", reading{histogram: messageSizes}},
 	}},
 	{clusterWide, "vhost_status", []metric{
-		{gauge, "", "vhost_status", "1: the vhost runs.", each(vhosts, func(*exchange) int { return 1 })},
+		{gauge, "", "vhost_status", "Always 1, which means that the vhost is running.", each(vhosts, func(*exchange) int { return 1 })},
 	}},
 	{clusterWide, "exchange_bindings", []metric{
 		{gauge, "", "exchange_bindings", "Bindings of an exchange.", labelled(bindingCounts, namedExchanges.labels...)},
 	}},
 	{clusterWide, "exchange_names", []metric{
-		{gauge, "", "exchange_name", "1, for each exchange.", each(namedExchanges, func(*exchange) int { return 1 })},
+		{gauge, "", "exchange_name", "Always 1. There is one series for each exchange.", each(namedExchanges, func(*exchange) int { return 1 })},
 	}},
 	{memory, "", []metric{ // All memory counts as "other", because no breakdown is available.
 		{gauge, "", "memory_other_system_bytes", "Memory used.", one(func(s *snapshot) int64 { return s.node().MemoryUsed })},

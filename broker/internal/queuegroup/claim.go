@@ -39,8 +39,8 @@ func (g *Group) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID
 }
 
 // Claim confirms leadership, and then reserves and returns the ready messages within the given
-// ranges. They are not delivered until Unclaim is called with the returned term. The caller may
-// settle them instead of calling Unclaim.
+// ranges. These messages are not delivered until Unclaim is called with the returned term. The
+// caller may settle them instead of calling Unclaim.
 func (g *Group) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = g.leading(ctx, true, func() { claimed, term = g.dispatcher.Claim(q, ranges), g.loop.Term() })
 	return claimed, term, err
@@ -59,12 +59,12 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 // leaderCheckInterval is how often a waiting caller checks that this broker still leads.
 const leaderCheckInterval = 50 * time.Millisecond
 
-// The method leading runs f on the loop if this broker is the leader. It first waits until the
-// gateways have reported their unacked messages. If asked to confirm, it also confirms this broker's
+// leading runs f on the loop if this broker is the leader. It first waits until the gateways have
+// reported their unacked messages. If the boolean argument is true, it also confirms this broker's
 // leadership before it runs f. If it returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
-	var term uint64          // the leader's term at the call; owned by the loop
+	var term uint64          // the leader's term when the call began; owned by the loop
 	var answered atomic.Bool // also set when the caller gives up, so that f can't claim messages later
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {

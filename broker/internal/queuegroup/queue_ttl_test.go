@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: a deposed leader cancelled a consumer that reattached while its queue's deletion was
-// pending. Under the next leader the queue still existed.
+// Regression: a consumer reattached while its queue's deletion was pending, and a deposed leader
+// cancelled the consumer. That was wrong, because the queue still existed under the next leader.
 func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, b2 *peerUnderTest) {
 		u = newLeaderUnderTest(t, "b1", "b2")

@@ -16,13 +16,14 @@ import (
 type sessionLog struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
-	// The trusted sessions are those whose reports are believed: sessions that earlier leaders logged,
-	// and sessions that have finished reporting to this leader. The messages of any other session may
-	// have been reassigned.
+	// The leader believes the reports of trusted sessions only. A session is trusted if an earlier
+	// leader logged it, or if it has finished reporting to this leader. The messages of any other
+	// session may have been given to other clients.
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
 	// This flag is set once the leader has handled the messages of the sessions that did not resume.
+	// A session has resumed when it has finished reporting to this leader.
 	recovered bool
 }
 
@@ -48,9 +49,9 @@ func (g *Group) logSession(from *gateway.Session) {
 	}
 }
 
-// unlogSession removes a session from the log. It adds the removal to g.ownOps, which will also
-// requeue the session's messages. These ops follow all of the session's submissions, so the
-// session's acks still count.
+// unlogSession removes a session from the log. It appends the op for the removal to g.ownOps, which
+// will also get the ops that requeue the session's messages. These ops come after all of the
+// session's submissions, so the session's acks still take effect.
 func (g *Group) unlogSession(from *gateway.Session) {
 	l := g.sessions
 	delete(l.trusted, from.ID())

@@ -14,8 +14,8 @@ import (
 // TickInterval is how often a loop ticks. Ticks drive raft, the elector and timeouts.
 const TickInterval = 50 * time.Millisecond
 
-// The loop yields the processor if a round completes at most fewCompleted submissions. The
-// connections that sent those submissions can then write the confirms before the round ends.
+// The loop yields the processor if a round (one call of Loop.Round) completes at most fewCompleted
+// submissions. The connections that sent them can then write the confirms before the round ends.
 const fewCompleted = 2
 
 var (
@@ -39,8 +39,8 @@ type Config struct {
 
 	// Clustered is true if another broker can be elected without this broker's knowledge.
 	Clustered bool
-	// AckLinger is how long a batch with only acks waits for more submissions. It is 0 if entries
-	// need no fsync.
+	// AckLinger is how long a batch that holds only acks waits for more submissions. It is 0 if
+	// entries need no fsync.
 	AckLinger time.Duration
 	// CommitDelay is the minimum time between two entries, unless many submissions are pending.
 	CommitDelay time.Duration
@@ -79,11 +79,11 @@ type Loop struct {
 	pending    []*Submission // submissions that are not proposed yet
 	flush      bool          // if true, the pending submissions are proposed without lingering
 	lingerEnd  time.Time     // linger deadline, unless flush is set
-	proposedAt time.Time     // when the last entry was proposed
+	proposedAt time.Time     // when the most recent entry was proposed
 	pace       entryPace
 	spareBatch []byte
 	applyEntry func(term, index uint64, payload []byte) error // the method value l.apply, allocated once
-	internal   uint64                                         // sequence number of the last internal submission
+	internal   uint64                                         // sequence number of the latest internal submission
 
 	proposals    proposals
 	quorumWaits  quorumWaits
@@ -194,15 +194,16 @@ func (l *Loop) Stop() {
 	<-l.done
 }
 
-// Abandon closes the channel that Done returns. It is for a loop that never ran, or a simulated crash.
+// Abandon closes the channel that Done returns. Call it for a loop that never ran, or to simulate
+// a crash.
 func (l *Loop) Abandon() {
 	if !base.IsClosed(l.done) {
 		close(l.done)
 	}
 }
 
-// Woken reports whether Wake was called since the last call of Woken. A simulation drives the loop with
-// Woken, Stopping, Round and Tick instead of Run.
+// Woken reports whether Wake was called since the previous call of Woken. A simulation does not
+// call Run. It drives the loop with the methods Woken, Stopping, Round and Tick.
 func (l *Loop) Woken() bool {
 	select {
 	case <-l.wakeups:
@@ -277,7 +278,7 @@ func (l *Loop) apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// followLeadership tells the state machine when this broker began or ceased to lead.
+// followLeadership notifies the state machine when this broker gains or loses the leadership.
 func (l *Loop) followLeadership() {
 	term := l.consensus.LeaderTerm()
 	if term == l.term {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxSenders bounds a broker's concurrent outgoing transfers. The topology is exempt: it is
-	// small, and everything else waits for it.
+	// maxSenders bounds a broker's concurrent outgoing transfers. Transfers of the topology are exempt,
+	// because the topology is small and everything else waits for it.
 	maxSenders = 2
 	// transferRetry is the minimum pause between two transfers to a mirror, successful or not.
 	transferRetry = time.Second
@@ -60,9 +60,9 @@ type Config struct {
 // Peers are the other brokers.
 type Peers interface {
 	// SendTransfer sends the pieces of one message. It returns backbone.ErrFull while
-	// the link is full; Transfers.Writable is called when it has room again.
+	// the link is full; Transfers.Writable is called when the link has room again.
 	SendTransfer(to string, pieces ...[]byte) error
-	// TransferConsumed gives credit for consumed bytes back to the link.
+	// TransferConsumed gives flow-control credit for the consumed bytes back to the link.
 	TransferConsumed(from string, bytes int)
 	// AcceptsRaft reports whether this broker accepts raft messages from the named broker. Transfers
 	// follow the same rule.
@@ -76,8 +76,8 @@ type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
 
-	// The loop owns these fields. The slice "behind" lists the raft ids of mirrors that need a
-	// checkpoint. The map "retry" holds the earliest time for each mirror's next transfer.
+	// The loop owns these fields. The slice lists the raft ids of mirrors that need a checkpoint. The
+	// map holds the earliest time for each mirror's next transfer.
 	behind []uint64
 	retry  map[uint64]time.Time
 }
@@ -95,7 +95,7 @@ func New(config Config) (*Transfers, error) {
 	return u, err
 }
 
-// Add registers a group's local copy for transfers. Called before its loop runs.
+// Add registers a group's local copy for transfers. Call it before the group's loop runs.
 func (u *Transfers) Add(l *raftgroup.Loop, k *raftgroup.Checkpointer) *Replica {
 	k.OnCommitted(u.throttle.Committed)
 	r := &Replica{loop: l, checkpoints: k, retry: make(map[uint64]time.Time)}
@@ -279,5 +279,5 @@ func (u *Transfers) Receiving(g entry.GroupID) bool {
 	return u.mu.receivers[g] != nil
 }
 
-// consumed gives a message's credit back to the link.
+// consumed gives a message's flow-control credit back to the link.
 func (u *Transfers) consumed(from string, m message) { u.Peers.TransferConsumed(from, m.size) }

@@ -6,7 +6,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// Each broker writes checkpoints when it stops, so the producers are restored from checkpoints.
+// Each broker writes checkpoints when it stops, so the restart restores the producers' state from
+// checkpoints.
 func TestAClusterRemembersProducersOverARestart(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)

@@ -25,7 +25,7 @@ func TestBehaviour16ChannelsMustBeOpened(t *testing.T) {
 
 	c = bt.OpenRaw(t, address, bt.RawOptions{ChannelMax: 2})
 	c.OpenChannel(1)
-	c.OpenChannel(9) // The limit is on the count of channels, not on their numbers.
+	c.OpenChannel(9) // channel_max limits how many channels are open, not which channel numbers are used.
 	c.Send(4, &amqp.ChannelOpen{})
 	c.ExpectConnectionError(530, "NOT_ALLOWED - number of channels opened (2) has reached the negotiated channel_max (2)")
 }
@@ -104,7 +104,7 @@ func TestBehaviour18Tune(t *testing.T) {
 	c.Login(bt.RawOptions{})
 	tune := bt.Receive[*amqp.ConnectionTune](c, 0)
 	if want := (amqp.ConnectionTune{ChannelMax: 2047, FrameMax: 131072, Heartbeat: 60}); *tune != want {
-		t.Errorf("tune %+v, want %+v", *tune, want)
+		t.Errorf("connection.tune is %+v, want %+v", *tune, want)
 	}
 	// If the client sends a limit of 0 in tune-ok, the broker's limit applies.
 	c.Send(0, &amqp.ConnectionTuneOk{}, &amqp.ConnectionOpen{VirtualHost: "/"})

@@ -114,11 +114,11 @@ func TestANackReachesTheChannelThatPublished(t *testing.T) {
 			}
 		}
 		if acks[0].Wait() || !acks[1].Wait() || acks[2].Wait() {
-			t.Fatalf("round %d: acked %v, %v, %v; want only the second", round, acks[0].Acked(), acks[1].Acked(), acks[2].Acked())
+			t.Fatalf("round %d: the three publishes have acked=%v, %v, %v; want an ack only for the second", round, acks[0].Acked(), acks[1].Acked(), acks[2].Acked())
 		}
 	}
 	if n := p.Messages("q"); n != 101 {
-		t.Errorf(bt.BrokenPromise+"%d messages, want 101", n)
+		t.Errorf(bt.BrokenPromise+"the queue has %d messages, want 101", n)
 	}
 }
 
@@ -135,10 +135,10 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 	p = bt.NewProducer(t, address, strings.Repeat("p", 255))
 	for i, sequence := range []any{int64(1), int32(2), int16(3), byte(4), int8(5), int64(1<<63 - 1)} {
 		if nacked := p.Put("", "q", p.Message(sequence), p.Message(sequence)); nacked != nil {
-			t.Errorf("a sequence of type %T was nacked", sequence)
+			t.Errorf("a publish with a sequence number of type %T was nacked, want an ack", sequence)
 		}
 		if n := p.Messages("q"); n != i+1 {
-			t.Errorf(bt.BrokenPromise+"%T: %d messages, want %d", sequence, n, i+1)
+			t.Errorf(bt.BrokenPromise+"sequence number of type %T: the queue has %d messages, want %d", sequence, n, i+1)
 		}
 	}
 }
@@ -199,13 +199,13 @@ func TestReturnedPublishDoesNotUseUpItsSequence(t *testing.T) {
 		d, err := p.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", true, false, p.Message(int64(1)))
 		bt.Must(t, err)
 		if !d.Wait() {
-			t.Error("the mandatory publish was nacked")
+			t.Error("the mandatory publish was nacked, want an ack")
 		}
 	}
 	put()
 	put()
 	if n := len(returns); n != 2 {
-		t.Errorf("%d returns, want 2", n)
+		t.Errorf("%d messages were returned, want 2", n)
 	}
 	p.Declare("q", nil)
 	put()
@@ -257,10 +257,10 @@ func TestLargeMessagesAreDeduplicated(t *testing.T) {
 		m.Body, old.Body = make([]byte, size), make([]byte, size)
 		plain := amqp091.Publishing{Body: make([]byte, size)}
 		if nacked := p.Put("", "q", plain, m, old, plain, m); len(nacked) != 1 {
-			t.Errorf("size %d: %d nacked, want 1", size, len(nacked))
+			t.Errorf("body size %d: %d publishes were nacked, want 1", size, len(nacked))
 		}
 		if n := p.Messages("q"); n != 1+3*(i+1) {
-			t.Errorf(bt.BrokenPromise+"size %d: %d messages, want %d", size, n, 1+3*(i+1))
+			t.Errorf(bt.BrokenPromise+"body size %d: the queue has %d messages, want %d", size, n, 1+3*(i+1))
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// waits returns one line for each obstacle to a cluster change. The line also says how to
-// remove the obstacle.
+// waits returns one line for each obstacle that makes a cluster change wait. The line also says how
+// to remove the obstacle.
 func waits(v *httpapi.Cluster) []string {
 	var lines []string
 	for i := range v.Groups {
@@ -60,7 +60,7 @@ func brokerWaits(v *httpapi.Cluster, b *httpapi.Broker) string {
 
 // drainedToo checks whether a group's majority would depend on another drained broker once b stops.
 // It returns the name of that other broker, or "". Checking Broker.MayStop isn't enough during an
-// upgrade, because a leader that runs release 0.2.0 counts drained brokers as available.
+// upgrade, because a leader that runs MirrorMQ 0.2.0 counts drained brokers as available.
 func drainedToo(v *httpapi.Cluster, b *httpapi.Broker) string {
 	if b.State != "draining" || b.Leaves || b.Copies > b.CopiesAhead {
 		return ""

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// id identifies a message by its publisher and a sequence number from 1.
+// id identifies a message by its publisher and a sequence number that starts at 1.
 type id struct {
 	publisher uint32
 	seq       uint64
@@ -45,7 +45,7 @@ type ledger struct {
 		sync.Mutex
 		confirmed map[id]bool
 		delivered map[id]bool
-		settled   map[id]bool // the ack is synced
+		settled   map[id]bool // messages whose ack is synced to disk
 		problems  []string
 	}
 }
@@ -64,7 +64,7 @@ func (l *ledger) confirm(i id) {
 	l.mu.confirmed[i] = true
 }
 
-// deliver records a delivery. The argument "last" is the previous sequence number that this consumer
+// deliver records a delivery. The second argument is the previous sequence number that this consumer
 // got from the same publisher, or 0.
 func (l *ledger) deliver(i id, last uint64) {
 	l.mu.Lock()

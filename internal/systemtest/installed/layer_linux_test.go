@@ -37,14 +37,14 @@ func missing() string {
 	return ""
 }
 
-// inLayer is the environment variable that marks the process that runs in the overlay.
+// inLayer is the environment variable that marks the child process, which runs in an overlay file system.
 const inLayer = "MIRRORMQ_INSTALLED"
 
 // packages is the path, inside the overlay, of the directory passed to playInLayer.
 const packages = "/mnt"
 
-// playInLayer runs another test of this program in a child process with an overlay. The child dies
-// with this process, and the child's processes die with the child.
+// playInLayer runs another test of this program in a child process, on an overlay file system. The
+// child dies with this process, and the child's processes die with the child.
 func playInLayer(t *testing.T, test, packages string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+test+"$", "-test.v", "-test.timeout=4m")

@@ -36,8 +36,8 @@ func readUnit(t *testing.T) unit {
 	return u
 }
 
-// restarts reports whether systemd would restart a process that exited this way. It applies the
-// rules of systemd.service(5) for Restart=on-failure.
+// restarts reports whether systemd would restart a process that exited with the given state. It
+// applies the rules of systemd.service(5) for Restart=on-failure.
 func (u unit) restarts(end *os.ProcessState) bool {
 	clean := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
 	failed := !end.Success() && !slices.Contains(clean, end.Sys().(syscall.WaitStatus).Signal())
@@ -50,7 +50,7 @@ type service struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	ended chan error
-	told  chan string // its notifications to the supervisor
+	told  chan string // the notifications that the service sent to its supervisor
 	log   *output
 }
 

@@ -35,8 +35,8 @@ var joins = flag.Int("joins", 0, "how often two brokers join a cluster of three;
 var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
 
 // Two brokers join a cluster of three under load. Each gets its share of the queue groups and
-// serves its own clients. Meanwhile the test kills and restarts a broker that has just begun to
-// join, a broker that is receiving a copy of a group, and a broker that is sending one.
+// serves its own clients. Meanwhile the test kills and restarts a broker in three situations: just
+// after it began to join, while it receives a copy of a group, and while it sends such a copy.
 func TestBrokersJoinUnderLoad(t *testing.T) {
 	if *joins == 0 {
 		t.Skip("skipped: runs with -joins N (make members)")
@@ -116,7 +116,7 @@ func startJoining(t *testing.T) *joining {
 		})
 	}
 	if len(groups) != joinGroups {
-		j.fail(fmt.Errorf("the numbers of queues by group are %v, want queues in every group", groups))
+		j.fail(fmt.Errorf("the number of queues in each group is %v, want queues in every group", groups))
 	}
 	for _, queue := range j.waiting {
 		f, err := j.cluster.StartFlood(FloodConfig{
@@ -172,8 +172,9 @@ func (j *joining) settles(b *Broker) {
 	j.must(j.load.Join(ctx, b, joinedRate))
 }
 
-// shared reports whether the cluster is balanced: no copy is moving, each group has all its copies
-// and its preferred leader, and the brokers' copy counts differ by at most one.
+// shared reports whether the cluster is balanced. In a balanced cluster no copy is moving, and each
+// group has all its copies and is led by its preferred leader. The numbers of copies per broker
+// differ by at most one.
 func shared(cluster httpapi.Cluster) bool {
 	copies := make(map[string]int)
 	for _, b := range cluster.Brokers {
