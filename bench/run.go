@@ -25,7 +25,7 @@ type Target struct {
 	Name string
 	// URLs holds the client URL of each broker.
 	URLs []string
-	// PIDs are the brokers' processes on this machine; none when unknown.
+	// PIDs holds the process ids of the brokers on this machine. It is empty if they are unknown.
 	PIDs []int
 	// Driver overrides the scenario's driver, unless it is nil.
 	Driver driver.Driver
@@ -67,8 +67,8 @@ type run struct {
 	id    uint64
 	phase atomic.Int32
 
-	// alarmTail is the length of the final part of a pause between messages. For that part, a
-	// publisher sleeps on its alarm, which is precise but can't be interrupted.
+	// alarmTail is the length of the final part of a pause between messages. During that part, a
+	// publisher sleeps on its alarm, a timer that is precise but can't be interrupted.
 	alarmTail time.Duration
 
 	confirmLatency, deliveryLatency latencies
@@ -85,7 +85,7 @@ func (r *run) queueName(worker int) string {
 	return fmt.Sprintf("mirrormq-bench-%x-%d", r.id, worker%r.Queues)
 }
 
-// route returns the route of publisher id. source does the same for a consumer.
+// route returns the route of the given publisher. run.source does the same for a consumer.
 func (r *run) route(id int) driver.Route {
 	if r.FanOut {
 		return driver.Route{Exchange: r.topology().Exchange}
@@ -137,9 +137,9 @@ func newRun(scenario Scenario) (*run, error) {
 	return &run{Scenario: scenario, id: rand.Uint64(), alarmTail: 3 * time.Millisecond}, nil
 }
 
-// withQueues declares the run's queues at the first broker and runs the callback. It deletes the
-// queues at the last broker, because a scenario may kill the first broker. It also deletes them
-// after an interrupt, because the broker may outlive the run.
+// withQueues declares the run's queues at the first broker and runs the callback. Afterwards it
+// deletes the queues at the last broker, because a scenario may kill the first broker. It deletes
+// them even after an interrupt, because the broker may outlive the run.
 func (r *run) withQueues(ctx context.Context, target Target, do func() error) error {
 	if err := r.administer(target.URLs[0], driver.Admin.Declare); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (r *run) administer(url string, do func(driver.Admin, driver.Topology) erro
 	})
 }
 
-// play opens the workers, measures and closes them again.
+// play connects the publishers and consumers, runs the measurement and closes their connections.
 func (r *run) play(ctx context.Context, target Target) (result report.Report, err error) {
 	victim, err := r.victim(ctx, target)
 	if err != nil {
@@ -205,8 +205,8 @@ func (r *run) openPublishers(target Target) (err error) {
 	return err
 }
 
-// openConsumers connects the consumers. It continues the round-robin over the brokers where the
-// publishers stopped.
+// openConsumers connects the consumers. It assigns brokers round-robin, starting after the broker
+// of the last publisher.
 func (r *run) openConsumers(target Target) (err error) {
 	r.consumers, err = open(r.Consumers, func(id int) (*consumer, error) {
 		return newConsumer(r, id, target.URLs[(r.Publishers+id)%len(target.URLs)])
@@ -264,9 +264,9 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 	return result, context.Cause(ctx)
 }
 
-// limit returns the total number of messages that publisher id sends, or 0 for no limit. Count is
-// an exact limit only if the scenario has neither a warm-up nor a duration. In other scenarios,
-// reaching Count just ends the measurement.
+// limit returns the total number of messages that the given publisher sends, or 0 for no limit.
+// Scenario.Count is an exact limit only if the scenario has neither a warm-up nor a duration. In
+// other scenarios, reaching that count just ends the measurement.
 func (r *run) limit(id uint32) uint64 {
 	if r.Count == 0 || r.WarmUp > 0 || r.Duration > 0 {
 		return 0
@@ -381,8 +381,8 @@ func sum[W any](workers []W, counter func(W) uint64) (total uint64) {
 }
 
 // caughtUp reports whether the consumers have received the given number of messages, or have
-// received nothing for the time Scenario.Drain. In the second case, run.verify reports the missing
-// messages.
+// received nothing for longer than Scenario.Drain. In the second case, run.verify reports the
+// missing messages.
 func (r *run) caughtUp(messages uint64) bool {
 	if r.FanOut {
 		messages *= uint64(r.Queues)
@@ -435,7 +435,8 @@ func (r *run) verify(result *report.Report) {
 	}
 }
 
-// ledgers merges the consumers' ledgers into one, or into one per queue with FanOut.
+// ledgers merges the consumers' records of received messages into one ledger. If Scenario.FanOut is
+// set, it returns one ledger per queue.
 func (r *run) ledgers() []*ledger {
 	ledgers := []*ledger{newLedger(len(r.publishers), r.id)}
 	for r.FanOut && len(ledgers) < r.Queues {

@@ -20,7 +20,7 @@ func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := bt.Receive[*amqp.BasicCancel](client, 1); m.ConsumerTag != "answers" {
-		t.Errorf("basic.cancel is %+v, want the tag answers", m)
+		t.Errorf("basic.cancel is %+v, want the consumer tag \"answers\"", m)
 	}
 	bt.Call[*amqp.BasicConsumeOk](client, &amqp.BasicConsume{Queue: bt.ReplyTo, ConsumerTag: "answers", NoAck: true})
 	client.Declare("rpc")

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// pipeEnd is an end of a net.Pipe. It reports a loopback address, because the user guest can log in
-// only over loopback.
+// pipeEnd is one end of a net.Pipe. It reports a loopback address, because the user "guest" can log
+// in only over loopback.
 type pipeEnd struct{ net.Conn }
 
 func (pipeEnd) LocalAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
@@ -46,9 +46,9 @@ func wrapped(input []byte) (out []byte) {
 	return out
 }
 
-// FuzzConnection sends arbitrary bytes, either from the start or after opening channel 1 (raw or
-// wrapped in frames). The connection must end when the client leaves, and the next client must be
-// served.
+// FuzzConnection sends arbitrary bytes in one of three modes: from the start of the connection, after
+// opening channel 1, or after opening channel 1 and wrapped in frames. The connection must end when
+// the client leaves, and the next client must be served.
 func FuzzConnection(f *testing.F) {
 	b := broker.StartInMemory(f, 2)
 	server := amqpserver.New(b.Metadata(), testFrontConfig(b))

@@ -39,7 +39,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 		t.Fatal("a checkpoint below the floor was accepted, want an error")
 	}
 	if err := l.Checkpoint(1, at(3, 12), writeNothing); err == nil {
-		t.Fatal("a checkpoint at the floor with a different term was accepted")
+		t.Fatal("a checkpoint at the floor with a different term was accepted, want an error")
 	}
 	mustCheckpoint(t, l, 1, 2, 12, "again")
 	if paths, _ := listCheckpoints(dir); len(paths) != 1 {
@@ -195,7 +195,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 					wantLast(t, l, 1, 1, 20)
 				}
 				if err := l.Close(); err != nil {
-					t.Fatalf("closing the log of crash %d: %v", k, err)
+					t.Fatalf("closing the log that was copied at crash point %d: %v", k, err)
 				}
 			}
 		})
@@ -216,7 +216,7 @@ func TestInstallingACheckpointCreatesTheGroup(t *testing.T) {
 }
 
 // In one batch, compaction copies an entry and a conflicting append discards that entry. If the copy
-// were written after the append, the entry would reappear at the next Open.
+// were written after the append, the entry would reappear when the log is next opened.
 func TestCompactionDoesNotRestoreADiscardedEntry(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})

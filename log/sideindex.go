@@ -160,8 +160,8 @@ func sideIndexPath(dir string, first uint64) string {
 	return filepath.Join(dir, segmentName(first))
 }
 
-// loadSideIndex reads a segment's side index. It returns nil if there is none, if it is
-// damaged, or if it belongs to a segment of another name or size.
+// loadSideIndex reads a segment's side index. It returns nil if the index is missing or damaged, or
+// was written for a segment with a different name or size.
 func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
 	b, err := os.ReadFile(sideIndexPath(dir, first))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -17,17 +17,17 @@ var (
 )
 
 // Dispatcher tracks, on the leader, which channel holds which message. It also decides which
-// consumer gets the next message. doc.go draws the states of a message.
+// consumer gets the next message. doc.go has a diagram of the states of a message.
 //
-// It reads its Machine and never changes it. The caller proposes the ops that the methods
-// ask for, and calls Applied after each entry.
+// A Dispatcher reads its Machine and never changes it. The caller must propose the ops that the
+// methods ask for, and must call Dispatcher.Applied after each entry.
 //
 // A leader creates a dispatcher once it has applied all entries of earlier terms, and drops the
 // dispatcher when it steps down. A consumer or channel is registered by the first call that mentions
 // it. Each channel must eventually be closed.
 //
-// An unacked message costs 8 bytes. Delivering and settling cost O(1) in id order and O(log
-// messages) otherwise, regardless of the number of queues and consumers.
+// An unacked message costs 8 bytes. Delivering or settling a message costs O(1) if it is done in id
+// order, and O(log messages) otherwise. The number of queues and consumers does not matter.
 type Dispatcher struct {
 	machine   *Machine
 	queues    map[entry.QueueID]*dispatchQueue
@@ -41,8 +41,8 @@ type Dispatcher struct {
 	requeuedPool pool[uint8]
 	cancelled    []Consumer // reused for the result of Applied
 
-	// Work lists. Each comment begins with the method that drains the list. A queue has a flag per
-	// list, so that it is listed only once.
+	// Work lists. Each comment names the method that drains the list, and then says why an item is
+	// listed. A queue has one flag per list, so that it is listed only once.
 	pending        []*dispatchQueue // DispatchPending: messages or consumers may be ready
 	removable      []*dispatchQueue // Removable: the queue has messages to remove
 	inherited      []*dispatchQueue // removeInherited: an earlier leader may have left removals unfinished
@@ -51,10 +51,10 @@ type Dispatcher struct {
 	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
 
 	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark
-	needsReserve bool       // a ready message waits for a higher mark that is not proposed yet
+	needsReserve bool       // a ready message waits for a higher high-water mark, which is not proposed yet
 
 	// For queues with a single active consumer: see single.go.
-	recovered      bool         // Recovered was called
+	recovered      bool         // the method Recovered was called
 	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
 	newlyActive    []ConsumerID // consumers activated since the last call of NewlyActive
 
@@ -111,7 +111,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If c was woken, wakeNext wakes the channel's next consumer.
+	c.leaveList() // If c was woken (see Dispatcher.wake), wakeNext wakes the channel's next consumer.
 	d.noteUnackedChange(c.queue)
 	c.queue.attached--
 	c.queue.exclusive = false
@@ -169,8 +169,8 @@ func (d *Dispatcher) Consumers(q entry.QueueID) int {
 	return 0
 }
 
-// PurgeArguments returns the arguments with which AppendPurge removes the messages that are ready now.
-// These messages are purged even if they are delivered before the purge is applied.
+// PurgeArguments returns the arguments to pass to AppendPurge in order to remove the messages that are
+// ready now. These messages are purged even if they are delivered before the purge is applied.
 func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, except []entry.Range) {
 	s := d.machine.find(q)
 	if s == nil {
@@ -187,8 +187,8 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 }
 
 // NotReady returns the messages of a queue that are delivered or settling, for AppendDeleteEmpty. It
-// omits messages that are being requeued: their Requeue was proposed before the deletion, so they are
-// ready by the time the deletion is applied.
+// omits messages that are being requeued: their Requeue op was proposed before the deletion, so they
+// are ready by the time the deletion is applied.
 func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
@@ -238,7 +238,7 @@ func (d *Dispatcher) channel(id ChannelID) *channel {
 	return ch
 }
 
-// addConsumer gives a new consumer its slot.
+// addConsumer gives a new consumer a place in Dispatcher.slots.
 func (d *Dispatcher) addConsumer(c *consumer) {
 	if n := len(d.freeSlots); n > 0 {
 		c.slot = d.freeSlots[n-1]
@@ -276,8 +276,8 @@ func (d *Dispatcher) schedule(dq *dispatchQueue) {
 	}
 }
 
-// wake takes the next consumer that waits for its channel's prefetch, and lets it compete for messages
-// again. It does nothing if the prefetch allows no delivery.
+// wake takes the next consumer that is blocked by its channel's prefetch limit, and lets it compete
+// for messages again. It does nothing if the limit still allows no delivery.
 func (d *Dispatcher) wake(ch *channel) {
 	c := ch.waiting.first
 	if c == nil || ch.full() {
@@ -291,10 +291,10 @@ func (d *Dispatcher) wake(ch *channel) {
 	d.joinServiceQueue(c)
 }
 
-// RestoreUnacked records messages that an earlier leader delivered to a channel. They are assigned
-// to the reattached consumer with the given id, or count as Get responses if the id is 0 or unknown.
-// It returns the messages that the channel can't keep because they are gone, dropped, settling, or
-// delivered to another channel.
+// RestoreUnacked records messages that an earlier leader delivered to a channel. The messages are
+// assigned to the reattached consumer with the given id. If the id is 0 or unknown, they count as
+// answers to Get. RestoreUnacked returns the messages that the channel can't keep because they are
+// gone, dropped, settling, or delivered to another channel.
 func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
 	dq := d.open(q)
 	if dq == nil {
@@ -348,7 +348,8 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 	return refused
 }
 
-// getter returns the placeholder consumer that owns a channel's Gets from a queue.
+// getter returns the placeholder consumer that owns the messages that a channel took from a queue
+// with Get.
 func (d *Dispatcher) getter(ch *channel, dq *dispatchQueue) *consumer {
 	if c := ch.getters[dq]; c != nil {
 		return c

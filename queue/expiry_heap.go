@@ -7,7 +7,7 @@ import "container/heap"
 const maxRemovals = 1 << 16
 
 // expiryHeap orders the queues with expiring messages by the time at which Removable must next check
-// them. A queue's time may be too early, if it came from a message that is now gone.
+// them. A queue's check time may be too early, if it was set for a message that has since left.
 type expiryHeap []*dispatchQueue
 
 func (a expiryHeap) Len() int           { return len(a) }
@@ -56,7 +56,7 @@ func (d *Dispatcher) expiry(dq *dispatchQueue, id uint64, r record) int64 {
 	return d.machine.expiry(dq.state, id, r)
 }
 
-// removeExpired removes the expired messages at the heads of the queues that are due.
+// removeExpired removes the expired messages at the heads of the queues whose check time has come.
 func (d *Dispatcher) removeExpired() {
 	waiting := d.newExpiring[:0]
 	for _, dq := range d.newExpiring {
@@ -83,7 +83,7 @@ func (d *Dispatcher) removeExpired() {
 }
 
 // nextUnexpired is like peek, but first removes expired messages from the head. A message with a
-// TTL of 0 is still delivered if it was enqueued since the last Removable.
+// TTL of 0 is still delivered if it was enqueued after the last call of Removable.
 func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
 	id, r, ok = dq.peek()
 	for ok && dq.state.expires() {
@@ -97,8 +97,8 @@ func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok b
 	return id, r, ok
 }
 
-// expireHeads removes at most limit expired messages from the head of each priority, and
-// returns how many it removed.
+// expireHeads removes expired messages from the head of each priority level, up to the given limit
+// in total, and returns how many it removed.
 func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	for rank := 0; rank < dq.ranks() && n < limit && dq.state.expires(); {
 		id, r, ok := dq.firstReady(rank, rank)
@@ -112,8 +112,8 @@ func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	return n
 }
 
-// remove marks a message that peek or firstReady returned as settling. The next call of Removable
-// reports the message.
+// remove puts a message into the state "settling". The message must be one that peek or firstReady
+// returned. The next call of Removable reports the message.
 func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
 	d.assign(dq, dq.levelOf(id), id, settling)
 	d.noteRemovable(dq, id, why)

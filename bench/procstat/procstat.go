@@ -37,8 +37,8 @@ func (u *Usage) add(other Usage) {
 	u.Written += other.Written
 }
 
-// Of adds up the usage of the processes and all their descendants. Descendants count because
-// RabbitMQ's virtual machine is a child of its start script. An error means that a process has
+// Of adds up the usage of the processes and all their descendants. Descendants are included because
+// RabbitMQ's virtual machine is a child of RabbitMQ's start script. An error means that a process has
 // exited or that there is no /proc.
 func Of(pids ...int) (Usage, error) {
 	children, err := processChildren()
@@ -67,7 +67,7 @@ func Of(pids ...int) (Usage, error) {
 func processChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		// The error is not wrapped, because callers would mistake it for a missing process.
+		// The error is not wrapped, because callers would then conclude that a process has exited.
 		return nil, fmt.Errorf("procstat: process usage needs Linux's /proc: %v", err)
 	}
 	children := make(map[int][]int)

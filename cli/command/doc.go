@@ -1,7 +1,7 @@
 // Package command is mirrormq's command line: the broker and the tools around it in one binary. It
 // holds the entry point (main.go), the table of commands (app.go) and shell completion. The
-// commands are in package bench, and in four packages below cli/internal that don't import each
-// other:
+// commands are in package bench and in the following four packages under cli/internal, which don't
+// import each other:
 //
 //	serve        runs a broker or a local cluster, and reads a stopped broker's data
 //	messages     publishes, consumes and declares, over AMQP (--url)
@@ -16,7 +16,7 @@
 //	exit     exit codes, and errors that say what to do next
 //	ui       text, tables and progress
 //
-// The client commands also work with RabbitMQ, where it has the same API.
+// The client commands also work with RabbitMQ, as far as RabbitMQ offers the same API.
 //
 // All text for the user goes to standard error. Standard output carries only messages, tables and
 // JSON, so that it can be piped.

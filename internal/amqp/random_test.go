@@ -100,7 +100,7 @@ func fillRandom(r *rand.Rand, p any) {
 		case *Table:
 			*value = randomTable(r, 3)
 		default:
-			panic(fmt.Sprintf("no random %T", value))
+			panic(fmt.Sprintf("cannot generate a random value of type %T", value))
 		}
 	}
 }
@@ -118,7 +118,7 @@ func randomProperties(r *rand.Rand) Properties {
 	return partial
 }
 
-// allMethods returns a zero method for every id.
+// allMethods returns the zero value of every AMQP method type.
 func allMethods() []Method {
 	var all []Method
 	for class := range uint32(100) {

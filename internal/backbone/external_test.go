@@ -100,7 +100,7 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	c.stop("b3")
 	b1.awaitCount(t, "down", "b3", 1)
 	took := b1.last("down", "b3").at.Sub(killed)
-	t.Logf("down after %v", took)
+	t.Logf("the peer was reported down after %v", took)
 	if took > 600*time.Millisecond {
 		t.Errorf("the peer was reported down after %v, want at most 600ms", took)
 	}
@@ -122,7 +122,7 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	b2.awaitCount(t, "message", "b1", 2)
 }
 
-// lateLogins refuses a number of logins and accepts all later ones.
+// lateLogins refuses a given number of logins and accepts all later ones.
 type lateLogins struct{ left atomic.Int64 }
 
 func (l *lateLogins) Check(server.ClientAuthentication) bool { return l.left.Add(-1) < 0 }
@@ -160,7 +160,7 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 	c.late("b3", "b4")
 	config := Config{Name: "b3", NATS: c.configs["b3"].NATS}
 	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no broker there") {
-		t.Errorf("Ask returned %v, want a timeout that says no broker is there", err)
+		t.Errorf("Ask returned %v, want a timeout error that contains \"no broker there\"", err)
 	}
 	c.start("b1")
 	c.start("b2")
@@ -173,7 +173,8 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 		t.Errorf("with a wrong password: got %v, want ErrRefused with the address and without the password", err)
 	}
 
-	// Founders and joined brokers use different subjects. Both must receive all messages in order.
+	// The founding brokers and those that joined later use different NATS subjects. Both kinds must
+	// receive all messages in order.
 	c.join("b3")
 	c.join("b4")
 	c.awaitMesh()

@@ -47,17 +47,19 @@ type target struct {
 	number     uint64
 }
 
-// control holds the fields after the head of a frame without a payload. doc.go says which
-// fields each kind uses.
+// control holds the fields of a control frame, which has a head but no payload. The comment on each
+// field lists the kinds of frame that use it. doc.go has the details.
 type control struct {
 	incarnation, heard uint64 // hello
-	direct             bool   // hello: the sender hears the recipient without a detour; not sent before format level 1
-	pair               uint64 // hello: a hash of both ends' names (see pairOf); not sent between founders
+	direct             bool   // hello: the sender receives the recipient's frames without a detour; not sent before format level 1
+	pair               uint64 // hello: a hash of both brokers' names (see pairOf); not sent between the cluster's founders
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
 	number             uint64 // probe: number of the last frame written
 	received           uint64 // ack: bytes that have arrived in this generation
-	consumed           int64  // ack: the cost (bytes plus messageCost per message) consumed in this generation, minus the unconsumed cost of earlier generations
+	// Used by ack: the cost that was consumed in this generation, minus the unconsumed cost of earlier
+	// generations. The cost of a message is its size in bytes plus messageCost.
+	consumed int64
 }
 
 // data holds the fields of a data frame that lie between the common head and the payload.
@@ -225,8 +227,8 @@ func parseData(b []byte) (d data, payload []byte, err error) {
 	return d, payload, nil
 }
 
-// isPart reports whether a frame is a data frame that holds only part of a message. size is the
-// frame's length. REQUIRES: b is the frame's first dataFixed bytes, or the whole frame if shorter.
+// isPart reports whether a frame of the given size is a data frame that holds only part of a message.
+// REQUIRES: b is the frame's first dataFixed bytes, or the whole frame if it is shorter.
 func isPart(b []byte, size int) bool {
 	return len(b) == dataFixed && kind(b[0]) == kindData &&
 		size-dataHeaderSize(int(b[dataFixed-1])) < int(binary.LittleEndian.Uint32(b[headSize:]))

@@ -29,7 +29,8 @@ func newNamedCluster(t *testing.T, n int) (c *cluster, domain string) {
 	}), domain
 }
 
-// named makes b1.DOMAIN, b2.DOMAIN and so on resolve to the addresses. "" leaves a name unresolved.
+// named makes b1.DOMAIN, b2.DOMAIN and so on resolve to the given addresses. An empty address leaves
+// its name unresolved.
 func named(t *testing.T, domain string, addresses ...string) {
 	t.Helper()
 	for i, address := range addresses {

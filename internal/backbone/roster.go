@@ -16,7 +16,7 @@ type roster struct {
 	numbers map[string]uint8 // every broker's number, by name
 	others  []uint8          // the peers' numbers, in order
 	set     uint64           // the peers' numbers, as a bit set
-	// names, addresses and pairs are indexed by number. A removed broker's entries stay until its
+	// The following arrays are indexed by broker number. A removed broker's entries stay until its
 	// number is reused, because handler calls in progress may need them.
 	names, addresses [maxBrokers]string
 	pairs            [maxBrokers]uint64 // see pairOf
@@ -77,9 +77,9 @@ func (r *roster) peers() map[string]string {
 }
 
 // pairOf returns a nonzero hash of the names of this broker and the other one, or 0 if both are
-// founders. The hellos between the two brokers carry this hash. A joined broker's number may be
-// reused before that broker learns of its removal; the hash distinguishes the number's old holder
-// from the new one.
+// founders of the cluster. The two brokers send this hash in their hellos (periodic liveness frames).
+// A broker that joined later may be removed, and its number reused, before it learns of its removal.
+// The hash distinguishes the number's old holder from the new one.
 func pairOf(c Config, other string) uint64 {
 	if slices.Contains(c.Founders, c.Name) && slices.Contains(c.Founders, other) {
 		return 0
@@ -89,8 +89,8 @@ func pairOf(c Config, other string) uint64 {
 	return h.Sum64() | 1
 }
 
-// AddPeer adds a broker. A joined broker needs a free slot from len(Config.Founders) to 63; a
-// founder that comes back needs its original slot. Calling AddPeer again with the same name and
+// AddPeer adds a broker. A broker that joined later needs a free slot from len(Config.Founders) to 63;
+// a founder that comes back needs its original slot. Calling AddPeer again with the same name and
 // slot changes the address. AddPeer does not block. Errors wrap ErrConfig.
 func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	b.joining.Lock()

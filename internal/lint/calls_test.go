@@ -9,7 +9,7 @@ import (
 
 // banned describes a call that is forbidden in some files.
 type banned struct {
-	pkg, name string // The name "*" matches every name that starts with the field "prefix".
+	pkg, name string // The name "*" matches every name that starts with banned.prefix.
 	prefix    string
 	where     func(source) bool
 	why       string
@@ -79,7 +79,7 @@ func importNames(s source) map[string]string {
 	return names
 }
 
-// The map "standard" holds the import path of each package that appears in the rules.
+// This map holds the import path of each package that appears in the rules.
 var standard = map[string]string{
 	"time": "time", "fmt": "fmt", "os": "os", "log": "log", "runtime": "runtime",
 }

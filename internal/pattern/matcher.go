@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Matcher matches names against regular expressions written for RabbitMQ. These often use a
-// lookahead, such as ^(?!amq\.).* for all names except the broker's own.
+// Matcher matches names against regular expressions written for RabbitMQ. Such expressions often use
+// a lookahead. For example, ^(?!amq\.).* matches all names except the broker's own.
 //
 // RE2 has no lookaheads. Engines that have them can take unbounded time, so brokers might reach
 // different results. Matcher therefore splits off the lookaheads at the start of each alternative,
@@ -19,11 +19,11 @@ type Matcher struct{ alternatives []alternative }
 // there, and no negative lookahead does.
 type alternative struct {
 	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where the main expression begins
-	rest     *regexp.Regexp   // the main expression, which follows the lookaheads; anchored if there are any
+	rest     *regexp.Regexp   // the main expression, which follows the lookaheads; anchored if it has lookaheads
 	anywhere bool             // the match may begin at any position of the name
 }
 
-// NewMatcher compiles an expression. See Compile for maxSteps.
+// NewMatcher compiles an expression. The limit maxSteps is explained at the function Compile.
 func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	if !strings.Contains(text, "(?=") && !strings.Contains(text, "(?!") {
 		whole, err := Compile(text, maxSteps)

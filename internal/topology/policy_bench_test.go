@@ -9,7 +9,7 @@ import (
 )
 
 // BenchmarkPolicies applies 1,000 policies and 10,000 queues, in both orders. A starting broker
-// loads the policies first. An import into a running broker adds them after the queues.
+// loads the policies first. An import into a running broker adds the policies after the queues.
 func BenchmarkPolicies(b *testing.B) {
 	for _, pattern := range [][2]string{{"prefix", `^team%d\.`}, {"anywhere", `m%d\.q`}} {
 		d := newDriver(b)

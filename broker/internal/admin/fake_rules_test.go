@@ -43,10 +43,10 @@ func (f *fakeSource) Describe(names []httpapi.QueueName) (queues []httpapi.Queue
 
 func (f *fakeSource) HashPassword(password string) []byte { return []byte("hash of " + password) }
 
-// fakeOthers holds the servers of other brokers by name. A question to a nil server times out.
+// fakeOthers holds the servers of other brokers by name. A request to a nil server times out.
 type fakeOthers struct {
 	others map[string]*Server
-	asked  []string // the target broker of each question
+	asked  []string // the target broker of each request
 	asking sync.Mutex
 }
 

@@ -17,7 +17,7 @@ type permit struct {
 
 // permitCache caches the permissions granted to a connection's user, because each check in the
 // topology runs a regular expression. The cache is dropped when users, permissions or vhosts
-// change. Owned by the reader.
+// change. Owned by the connection's reader goroutine.
 type permitCache struct {
 	version uint64
 	granted map[permit]struct{}

@@ -22,7 +22,7 @@ const joinedBits = 0b11 << 62
 // different data directory.
 var ErrNameTaken = errors.New("the cluster has a broker of that name, with other data")
 
-// Join returns the member list with a joining broker added, or nil if that broker is already a member.
+// Join adds a joining broker and returns the new member list, or nil if that broker is already a member.
 // The last argument is the id of the broker's data directory.
 func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	id := joinedBits | identity&identityMask
@@ -123,8 +123,9 @@ func (c *Cluster) SetMembers(m *topology.Members) {
 	}
 }
 
-// connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a peer,
-// connectPeer does nothing and finishDisconnect calls it again later. REQUIRES: changingPeers held.
+// connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a
+// peer, connectPeer does nothing; finishDisconnect calls connectPeer again later.
+// REQUIRES: changingPeers held.
 func (c *Cluster) connectPeer(m *topology.Members, b *topology.Member) {
 	if b.Name == c.Layout.self || c.isDisconnecting(b.Name) {
 		return
@@ -163,8 +164,8 @@ func (c *Cluster) startDisconnect(removed topology.Member) {
 }
 
 // finishDisconnect finishes disconnecting a removed broker. If another broker of that name was
-// removed meanwhile, finishDisconnect returns that other broker and false. If a successor with the
-// same name and slot is already connected, the successor keeps its connection.
+// removed meanwhile, the results are that other broker and false. If a new member with the same name
+// and backbone slot is already connected, the new member keeps its connection.
 func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
 	name := removed.Name
 	c.changingPeers.Lock()
@@ -194,8 +195,8 @@ func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	return v.members, v.members.Member(v.number[name])
 }
 
-// backboneSlot returns a broker's slot in the backbone. A broker with a founder's name gets that
-// founder's slot.
+// backboneSlot returns a broker's slot, the number that identifies it in the backbone. A broker that
+// has the name of one of the cluster's founders gets that founder's slot.
 func backboneSlot(m *topology.Members, b *topology.Member) uint8 {
 	if i, founder := slices.BinarySearch(m.Founders, b.Name); founder {
 		return uint8(i)

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// applied applies next to the topology and returns the resulting members.
+// applied applies the given member list to the topology and returns the resulting members.
 func applied(t *testing.T, s *topology.State, next *topology.Members) *topology.Members {
 	t.Helper()
 	index := s.Applied() + 1
@@ -70,8 +70,8 @@ func TestAlignUpdatesTheMembers(t *testing.T) {
 	}
 }
 
-// The old raft ids of replaced brokers never vote. A group with two such ids would never elect a
-// leader.
+// The old raft ids of replaced brokers never vote. A new group whose voters included two such ids
+// would never elect a leader.
 func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 3, Groups: 1}, 0).NextVersion()
 	for i := range first.Brokers {
@@ -88,7 +88,7 @@ func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	}
 	for _, s := range sharesOf(m) {
 		if s.copies < 3 || s.copies > 4 || s.leads < 1 || s.leads > 2 {
-			t.Errorf("broker %d has %d copies and leads %d groups, want 3 or 4 copies and 1 or 2 led groups", s.number, s.copies, s.leads)
+			t.Errorf("broker %d has %d copies and leads %d groups, want it to have 3 or 4 copies and lead 1 or 2 groups", s.number, s.copies, s.leads)
 		}
 	}
 	if WithGroups(m, 5, everybody) != nil || WithGroups(m, 1, everybody) != nil || len(first.Groups) != 2 {
@@ -122,7 +122,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 		asked, want string // broker names, separated by spaces
 		warned      bool
 	}{
-		{"the same brokers", "b1 b2 b3", "b1 b2 b3", false},
+		{"unchanged list of brokers", "b1 b2 b3", "b1 b2 b3", false},
 		{"a broker is missing", "b1 b3", "b1 b2 b3", true},
 		{"a broker is new", "b1 b2 b4", "b1 b2 b3", true},
 		{"another cluster", "b1 c2 c3", "b1 c2 c3", false}, // OpenLayout refuses it.
@@ -143,7 +143,8 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 			}
 		}
 	}
-	// Under a new name the broker would join again, with the votes that it cast under its old name.
+	// A new name must be refused. Otherwise the broker would join again, and bring along the votes that
+	// it cast under its old name.
 	if _, err := Peers(data, "of-another-host", nil, true, logger); err == nil || !strings.Contains(err.Error(), "--name") {
 		t.Errorf("with another name Peers returned %v, want an error that mentions --name", err)
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// countingBodies counts the entries that it would read from the log. Each body is its message's Ref.
+// countingBodies is a fake source of bodies that counts the log entries that a real one would read.
+// The body that it returns for a message is the message's Ref as text.
 type countingBodies struct {
 	index, reads uint64
 	buffer       []byte

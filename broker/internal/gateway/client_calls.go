@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// CallTimeout bounds how long a client's AMQP method or a broker waits for an answer from the
-// topology or a queue.
+// CallTimeout limits the wait for an answer from the topology or a queue. It applies to clients' AMQP
+// methods and to the broker's own calls.
 const CallTimeout = 30 * time.Second
 
 // call is a pending request to the leader. It survives changes of leader.
@@ -26,7 +26,7 @@ type call struct {
 // callback is called once, with the answer, or with nil if the broker stops.
 func (c *Client) Call(m *Message, answer func(*Message)) { c.call(m, answer) }
 
-// call is like Call, but returns the call's number, or 0 if the broker stops.
+// call is like Call, but returns the call's number, or 0 if the broker is stopping.
 func (c *Client) call(m *Message, answer func(*Message)) uint64 {
 	c.mu.Lock()
 	if c.mu.err != nil {
@@ -38,7 +38,7 @@ func (c *Client) call(m *Message, answer func(*Message)) uint64 {
 	return c.callLocked(m, answer)
 }
 
-// callLocked registers and sends a call. REQUIRES: mu held, not stopped.
+// callLocked registers and sends a call. REQUIRES: mu is held, and the Client has not stopped.
 func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 	c.mu.lastCall++
 	m.Call = c.mu.lastCall
@@ -53,8 +53,8 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
 // unreachable. The calls need not be sent, because the Client resumes its session without those
-// consumers and channels. An unchanged leader drops them when the session resumes, and a new leader
-// never learns of them.
+// consumers and channels. If the leader stays the same, it drops them when the session resumes. A new
+// leader never learns of them.
 // REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
@@ -132,8 +132,8 @@ func (c *Client) Count(ctx context.Context, q entry.QueueID) (QueueCounts, error
 // MaxCounted is the maximum number of queues in one MsgCount.
 const MaxCounted = 4096
 
-// CountNow returns the leader's current counts, in the order of queues. It doesn't wait for
-// submissions in flight, and is meant for monitoring.
+// CountNow returns the leader's current counts, in the same order as the given queues. It doesn't
+// wait for submissions in flight, and is meant for monitoring.
 func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueCounts, error) {
 	counts := make([]QueueCounts, len(queues))
 	for start := 0; start < len(queues); start += MaxCounted {
@@ -142,7 +142,7 @@ func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueC
 		if err == nil {
 			err = m.Counts(counts[start:end])
 		}
-		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After GiveUp, the group's queues count as empty.
+		if err != nil && !errors.Is(err, queue.ErrNoQueue) { // After Client.GiveUp, the group's queues count as empty.
 			return nil, err
 		}
 	}
@@ -166,8 +166,7 @@ func (c *Client) HasMember(ctx context.Context, id uint64) (bool, error) {
 	return m.hasMember(), err
 }
 
-// Needed returns the raft ids of the members that the group currently can't do without: see
-// Peers.Needed.
+// Needed returns the raft ids of the members that the group currently depends on: see Peers.Needed.
 func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 	m, err := c.callAndWait(ctx, NewNeeded())
 	return m.needed(), err
@@ -175,7 +174,7 @@ func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 
 // Purge removes the ready messages of a queue and returns their number.
 //
-// Errors: queue.ErrNoQueue after GiveUp; RemoteError; ctx.Err().
+// Errors: queue.ErrNoQueue after a call of Client.GiveUp; RemoteError; ctx.Err().
 func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewPurge(q))
 	return m.removed(), err
@@ -184,7 +183,7 @@ func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 // Delete removes a queue from its group and returns how many of its messages were ready. If
 // the group does not have the queue, there is no error.
 //
-// Errors: ErrInUse with ifUnused; ErrNotEmpty with ifEmpty; RemoteError; ctx.Err().
+// Errors: ErrInUse if ifUnused is set; ErrNotEmpty if ifEmpty is set; RemoteError; ctx.Err().
 func (c *Client) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty bool) (uint64, error) {
 	m, err := c.callAndWait(ctx, NewDelete(q, ifUnused, ifEmpty, false))
 	if errors.Is(err, ErrDeadLettering) {

@@ -10,8 +10,8 @@ import (
 
 // This file has the constructors and readers of the messages that the package "bodies" uses.
 
-// NewFetch requests bodies from a broker with a copy of the group. MsgFetched returns the bodies,
-// concatenated.
+// NewFetch returns a request for message bodies, addressed to a broker that has a copy of the group.
+// The answer, a MsgFetched, holds the concatenated bodies.
 func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	m := &Message{Kind: MsgFetch, Group: g, Call: call}
 	for _, ref := range refs {
@@ -20,7 +20,7 @@ func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	return m
 }
 
-// Refs reads a MsgFetch. ok is false if the message is malformed.
+// Refs reads a MsgFetch. The second result is false if the message is malformed.
 func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 	for n := m.numbers; len(n) >= 3; n = n[3:] {
 		refs = append(refs, entry.Ref{Index: n[0], Offset: uint32(n[1]), Size: uint32(n[2])})
@@ -28,18 +28,19 @@ func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 	return refs, len(m.numbers)%3 == 0
 }
 
-// CopyRequest is a step in reading a group's backlog from another broker. All steps share one Call.
+// CopyRequest is one step in reading a group's backlog from another broker. The messages of all
+// steps have the same Message.Call.
 type CopyRequest struct {
-	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the queues in
-	// Selected, once the receiver has applied Index. Each later request gets the next messages, encoded
-	// by package backup. An empty answer marks the end.
+	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the selected queues,
+	// once the receiver has applied the log up to CopyRequest.Index. Each later request gets the next
+	// messages, encoded by package backup. An empty answer marks the end.
 	Seq, Index uint64
 	Selected   topology.Selection
-	// A request with Close or KeepAlive gets no answer.
+	// A request that has one of these flags set gets no answer.
 	Close, KeepAlive bool
 }
 
-// NewCopy carries a CopyRequest. The answer comes in MsgCopied.
+// NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied.
 func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
 	return &Message{Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue), n: flagBits(r.Close, r.KeepAlive)}
 }
@@ -49,9 +50,9 @@ func (m *Message) CopyRequest() CopyRequest {
 	return CopyRequest{Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)}, Close: m.flag(0), KeepAlive: m.flag(1)}
 }
 
-// NewPiece returns a MsgFetched or MsgCopied that carries one part of an answer. The part starts at
-// offset. total is the size of the whole answer. It is 0 in the answer to a MsgFetch, because the
-// requesting broker already knows the size.
+// NewPiece returns a MsgFetched or MsgCopied that carries the part of an answer that starts at the
+// given offset. The third argument is the size of the whole answer. That size is 0 in the answer to
+// a MsgFetch, because the requesting broker already knows it.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
 	if request.Kind == MsgCopy {
@@ -60,7 +61,8 @@ func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	return m
 }
 
-// Piece reads a MsgFetched or MsgCopied. Answers reports whether such a message belongs to a request.
+// Piece reads a MsgFetched or MsgCopied. The method Answers reports whether such a message belongs
+// to a given request.
 func (m *Message) Piece() (offset, total int, data []byte) { return int(m.n), int(m.m), m.data }
 func (m *Message) Answers(request *Message) bool {
 	return m.Call == request.Call && m.seq == request.seq

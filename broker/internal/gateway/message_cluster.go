@@ -10,9 +10,9 @@ import (
 
 // Applied is a broker's progress in the topology's log, and its view of the cluster.
 type Applied struct {
-	// Index is the index of the last entry that the broker has applied. Flushed is also an index: if a
-	// queue was relocated at or before Flushed, the broker has no publish in flight to the queue's
-	// former group.
+	// Index is the index of the last entry that the broker has applied. Applied.Flushed is also an
+	// index: if a queue was relocated at or before that index, the broker has no publish in flight to
+	// the queue's former group.
 	Index, Flushed uint64
 	// Phase is the broker's cluster.Phase. FormatLevel is the highest format level that it can read.
 	Phase, FormatLevel uint64
@@ -33,8 +33,8 @@ func (m *Message) Applied() Applied {
 	return a
 }
 
-// NewWiped tells the receiver that it has lost its data. incarnation is the receiver's current
-// incarnation. members is empty below format level 1.
+// NewWiped tells the receiver that the receiver's data is lost. The first argument is the receiver's
+// current incarnation. Below format level 1, the encoded member list is empty.
 func NewWiped(incarnation uint64, copies, groups int, members []byte) *Message {
 	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(copies), m: uint64(groups), data: members}
 }
@@ -49,7 +49,7 @@ func NewReplace(broker string, incarnation uint64) *Message {
 	return &Message{Kind: MsgReplace, text: broker, seq: incarnation}
 }
 
-// NewIncarnation gives the incarnation by which the sender knows a broker.
+// NewIncarnation announces which incarnation the sender has on record for a broker.
 func NewIncarnation(broker string, incarnation uint64) *Message {
 	return &Message{Kind: MsgIncarnation, text: broker, seq: incarnation}
 }

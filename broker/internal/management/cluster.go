@@ -79,7 +79,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 	return g
 }
 
-// lag returns the number of entries from index to target, or 0 if index is ahead.
+// lag returns how many entries the first index is behind the second, or 0 if it is ahead.
 func lag(index, target uint64) uint64 { return target - min(index, target) }
 
 // Cluster implements admin.Source.
@@ -156,7 +156,7 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	case w == nil:
 		return fmt.Errorf("%w: no group %d", httpapi.ErrNotFound, group)
 	case !slices.Contains(s.Layout.Names(), to):
-		return fmt.Errorf("%w: no broker %q; there are %q", httpapi.ErrRefused, to, s.Layout.Names())
+		return fmt.Errorf("%w: no broker %q; the brokers are %q", httpapi.ErrRefused, to, s.Layout.Names())
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, gateway.ErrOneCopy)
 	case !s.Layout.HasCopy(to, w.Group):

@@ -2,9 +2,9 @@
 // package "cluster" decides what the member list should be, and the package "metadata" replicates that
 // list. This package requests changes and carries out their local effects.
 //
-//	link.go         connecting, announcing the address, opening a standalone broker to others
+//	link.go         connecting, announcing this broker's address, letting others join a standalone broker
 //	join.go         the join request, and the answer to it
-//	member.go       following changes of the members
+//	member.go       reacting to changes of the member list
 //	copies.go       opening and dropping this broker's copies of queue groups
 //	lost_queues.go  deleting the in-memory queues of an unreachable broker
 //	removal.go      learning that this broker was removed

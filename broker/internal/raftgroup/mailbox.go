@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// maxCalls is how many calls a loop handles in a round. Urgent calls, raft's progress
-// and ticks wait for at most that many calls.
+// maxCalls is the maximum number of ordinary calls that a loop handles in one round (iteration).
+// Urgent calls, raft's work and ticks therefore wait for at most that many calls.
 const maxCalls = 256
 
 // mailbox holds the work that other goroutines pass to a loop. Urgent calls and completed log
@@ -21,7 +21,7 @@ type mailbox struct {
 		busy        bool // at least one function in mu.calls is not read-only
 		urgent      []func()
 		completions []replicate.Completion
-		err         error // set when the loop takes no more calls
+		err         error // set once the loop no longer accepts calls
 	}
 
 	// Owned by the loop's goroutine. The first slice is the batch of calls in progress, and the
@@ -37,8 +37,8 @@ type mailbox struct {
 // ended, Call returns false and f never runs. Safe from any goroutine.
 func (l *Loop) Call(f func()) bool { return l.call(f, true) }
 
-// CallReadOnly is like Call, for an f that only reads. It leaves a quiescent loop quiescent. Safe
-// from any goroutine.
+// CallReadOnly is like Call, for a function that only reads. It does not end the loop's quiescent
+// (idle) state. Safe from any goroutine.
 func (l *Loop) CallReadOnly(f func()) bool { return l.call(f, false) }
 
 // CallLater calls CallReadOnly(f) after d on the loop's clock. Safe from any goroutine.
@@ -62,9 +62,9 @@ func (l *Loop) call(f func(), busy bool) bool {
 	return true
 }
 
-// CallUrgent is like Call, for work that other brokers depend on, such as raft messages. f waits
-// for the current round, but overtakes queued ordinary calls. Urgent calls run in order among
-// themselves. f must call Rouse if it creates work for the group. Safe from any goroutine.
+// CallUrgent is like Call, for work that other brokers depend on, such as raft messages. The function
+// f runs after the current round, but before queued ordinary calls. Urgent calls run in the order
+// they were made. If f creates work for the group, it must call Rouse. Safe from any goroutine.
 func (l *Loop) CallUrgent(f func()) bool {
 	mu := &l.mailbox.mu
 	mu.Lock()

@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// MemoryLog is the Consensus of a broker's in-memory queues. A proposal is committed in the same
-// round, and its payload is kept until Release. Nothing outlives the process, and no other broker
-// has a copy.
+// MemoryLog implements Consensus for a broker's in-memory queues. A proposal is committed in the
+// round of the loop in which it was made, and its payload is kept until MemoryLog.Release is called.
+// Nothing outlives the process, and no other broker has a copy.
 type MemoryLog struct {
 	// Owned by the loop's goroutine.
 	next      uint64 // index of the next entry to be applied
@@ -54,7 +54,7 @@ func (m *MemoryLog) Tick()                          {}
 func (m *MemoryLog) Paused()                        {}
 func (m *MemoryLog) InFlight() int                  { return len(m.proposed) }
 
-// No other broker can lead.
+// The following methods are trivial, because no other broker can lead.
 
 func (m *MemoryLog) Elected() bool           { return true }
 func (m *MemoryLog) LeaderTerm() uint64      { return 1 }

@@ -22,11 +22,11 @@ const (
 	// installTimeout is how long the mirror may take to install a complete checkpoint.
 	answerTimeout  = 30 * time.Second
 	installTimeout = 5 * time.Minute
-	// throttlePoll is how often a sender asks the throttle again.
+	// throttlePoll is the interval at which a waiting sender polls the throttle.
 	throttlePoll = 2 * time.Millisecond
 )
 
-// sender is a transfer to a mirror.
+// sender holds the leader's state of one checkpoint transfer to a mirror.
 type sender struct {
 	transfers *Transfers
 	replica   *Replica

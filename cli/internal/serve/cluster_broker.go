@@ -27,17 +27,17 @@ const (
 	outputDelay = time.Second
 )
 
-// localBroker is one broker of a local cluster, a process of its own.
+// localBroker is one broker of a local cluster. It runs in its own process.
 type localBroker struct {
 	name, program string
 	data          string // its directory
 	args          []string
 	amqp, http    string // URLs
 	out           *prefixed
-	pid           atomic.Int64  // 0 while it does not run
-	ended         chan struct{} // closed once it won't be restarted
-	// stopError is the result of a requested stop. The flag below it is set if the broker exited
-	// because it was removed from the cluster. Read both only after localBroker.ended is closed.
+	pid           atomic.Int64  // 0 while the broker is not running
+	ended         chan struct{} // closed once the broker has exited and will not be restarted
+	// stopError is the result of a requested stop. The field localBroker.removed is true if the broker
+	// exited because it was removed from the cluster. Read both only after localBroker.ended is closed.
 	stopError error
 	removed   bool
 }
@@ -47,7 +47,7 @@ type eventKind uint8
 const (
 	brokerStarted eventKind = iota + 1
 	brokerDied
-	// brokerGaveUp is a broker's last event: it won't be restarted.
+	// brokerGaveUp is a broker's last event: the broker will not be restarted.
 	brokerGaveUp
 )
 
@@ -103,8 +103,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 	}
 }
 
-// run starts the broker's process and waits for it to exit. localBroker.watch describes how ctx and
-// the channel stop the process.
+// run starts the broker's process and waits for it to exit. The process is stopped as described at
+// localBroker.watch.
 func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started func()) error {
 	if ctx.Err() != nil {
 		return nil
@@ -172,8 +172,8 @@ func (b *localBroker) wasRemoved() bool {
 // isMember returns false once the broker has exited because it was removed from the cluster.
 func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.removed }
 
-// unlessAsked returns nil if our stop signal ended the process before the process could shut down
-// cleanly. Otherwise it returns err.
+// unlessAsked returns nil if err only says that our own stop signal ended the process before its
+// clean shutdown. For any other cause of the exit, it returns err.
 func unlessAsked(err error) error {
 	var ended *exec.ExitError
 	if errors.As(err, &ended) {

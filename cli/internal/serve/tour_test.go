@@ -21,8 +21,8 @@ func TestTheTour(t *testing.T) {
 	})
 }
 
-// tour runs the README's commands that follow `make run`, with fewer messages. If the argument
-// "kill" is not empty, it replaces the command kill at the start of a line.
+// tour runs the README's commands that follow `make run`, with fewer messages. If the last argument
+// is not empty, it is substituted for the word `kill` at the start of a script line.
 func tour(t *testing.T, kill string) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -47,7 +47,7 @@ func tour(t *testing.T, kill string) {
 		t.Fatalf("the tour failed: %v: %s\n%s", err, out, said.WaitFor(t, ""))
 	}
 	if !strings.Contains(string(out), "first message\n") || !strings.Contains(string(out), "\n3000\n") {
-		t.Errorf("BROKEN PROMISE: want the first message and 3000 distinct others, got:\n%s\n%s", out, said.WaitFor(t, ""))
+		t.Errorf("BROKEN PROMISE: want the first message and 3000 other distinct messages, got:\n%s\n%s", out, said.WaitFor(t, ""))
 	}
 	for _, want := range []string{"DOWN", "0 unclean"} {
 		if !strings.Contains(string(out), want) {

@@ -2,7 +2,7 @@
 // with little memory, and keeps serving other clients.
 //
 // The broker runs in a control group (cage_test.go) with 1 GiB of memory, so Linux kills the broker
-// if it needs more. Without control groups, the test watches the process and kills it at that limit.
+// if it needs more. Without control groups, the test itself kills the broker at that limit.
 // A well-behaved client, the "bystander", publishes and consumes throughout. Each case of
 // cases_test.go runs alone, and then all run at once; docs/limits.md lists the limits that they hit.
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.

@@ -22,7 +22,8 @@ const (
 	// deviceBytes is the device size that the file system sees.
 	deviceBytes = 128 << 20
 	// The first metadataBytes of the device are allocated up front, so that the file system can always
-	// write its journal. Otherwise it would fail permanently, which is not the fault under test.
+	// write its journal. A failed journal write would break the file system permanently, which is not
+	// the fault under test.
 	metadataBytes = 10 << 20
 )
 
@@ -30,12 +31,12 @@ var fileSystem = flag.String("filesystem", "ext4", "file system to test: ext4 or
 
 // device is a file system on a sparse file that is stored in memory.
 type device struct {
-	dir   string // where it is mounted
+	dir   string // the mount point
 	image string
 	room  string // the directory that holds the image
 }
 
-// newDevice makes and mounts a device. It ends the test if that is impossible here.
+// newDevice makes and mounts a device. It ends the test if this machine does not allow that.
 func newDevice(t *testing.T) *device {
 	t.Helper()
 	base := t.TempDir()
@@ -80,7 +81,7 @@ func newDevice(t *testing.T) *device {
 	return d
 }
 
-// mountImage mounts an image. Its loop device is detached when it is unmounted.
+// mountImage mounts an image. Unmounting the image also detaches its loop device.
 func mountImage(t *testing.T, image, at string) {
 	t.Helper()
 	// commit=300 keeps the kernel from writing in the background during a test.
@@ -101,7 +102,7 @@ func unmountAtEnd(t *testing.T, dir string) {
 		err = guard.Start()
 	}
 	if err != nil {
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // If this fails too, err is the error to report.
+		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // Even if this fails, report the earlier error.
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

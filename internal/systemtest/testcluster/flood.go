@@ -85,7 +85,7 @@ func (c *Cluster) StartFlood(config FloodConfig) (*Flood, error) {
 	return f, nil
 }
 
-// declare declares a queue through the first of the brokers.
+// declare declares a queue through the first publisher's broker, or else the first consumer's broker.
 func declare(publishers, consumers []*Broker, queue string, arguments amqp.Table) error {
 	connection, err := amqp.Dial(append(publishers[:len(publishers):len(publishers)], consumers...)[0].URL())
 	if err != nil {
@@ -146,7 +146,7 @@ func (f *Flood) fail(err error) {
 	}
 }
 
-// run publishes until it is stopped or has sent all messages.
+// run publishes until the publisher is stopped or has sent all messages.
 func (p *flooder) run(publisher int, config FloodConfig) error {
 	body := make([]byte, max(config.Size, 12))
 	for k := range body {
@@ -233,7 +233,8 @@ func (f *Flood) Consumed() uint64 {
 	return f.mu.consumed
 }
 
-// Wait waits until each publisher has received FloodConfig.Messages confirms, or a client fails.
+// Wait waits until every publisher has all its messages (FloodConfig.Messages) confirmed, or until a
+// client fails.
 func (f *Flood) Wait(ctx context.Context) error {
 	return f.await(ctx, func() bool { return f.Confirmed() == f.config.Messages*uint64(len(f.publishers)) })
 }

@@ -26,7 +26,7 @@ const (
 // loops. The clients run outside that quota, as if they were on another machine.
 func TestMeasureStarvedBrokers(t *testing.T) {
 	if *starved == 0 {
-		t.Skip("skipped: measures with -starved 1m")
+		t.Skip("skipped: to run this measurement, pass -starved 1m")
 	}
 	quota, err := newCPUQuota(t)
 	if err != nil {
@@ -36,7 +36,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 	for _, b := range r.cluster.Brokers {
 		enter(t, quota, b.alive().command)
 	}
-	// Three publishers send 200 messages a second together.
+	// The three publishers send a total of 200 messages per second.
 	r.load, err = r.cluster.StartLoad(r.ctx, LoadConfig{Queue: "starved", Arguments: quorum("majority"), Rate: 67, Window: 1000, Size: 1024, Seed: r.seed})
 	if err != nil {
 		r.fail(err)
@@ -56,7 +56,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 		r.cluster.Ledger.healed(b.index)
 	}
 	r.judge()
-	t.Logf("%v; %d changes of leaders", pauses, r.describe(observer).PromotionsTotal-before)
+	t.Logf("%v; %d leader changes", pauses, r.describe(observer).PromotionsTotal-before)
 	if pauses.Confirms.Length > longestStarvedPause {
 		t.Errorf("the longest pause between confirms was %v, want at most %v", pauses.Confirms.Length, longestStarvedPause)
 	}
