@@ -15,7 +15,7 @@ type consumer struct {
 	in  driver.Consumer
 
 	received atomic.Uint64
-	ready    chan struct{} // closed once the driver's consumer is stored above
+	ready    chan struct{} // closed once the driver.Consumer has been stored in this struct
 	unacked  int
 	lastTag  uint64
 	latency  *latencyShard
@@ -68,7 +68,7 @@ func (c *consumer) ack() {
 	}
 }
 
-// watch returns the consumer's first error, or nil once done is closed or ctx ends.
+// watch returns the consumer's first error. It returns nil once the given channel is closed or ctx ends.
 func (c *consumer) watch(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case err := <-c.in.Failed():

@@ -7,7 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// This field describes the scenario, for help and reports.
+	// What is a description of the scenario, for help texts and reports.
 	What string
 }
 
@@ -27,7 +27,7 @@ func Scenarios() []Named {
 		change("latency", "three brokers, one publisher that waits for each confirm", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window = 1, 1, 1
 		}),
-		change("steady", "three brokers at a fixed 2,000 messages a second, latencies from each message's due time", 3, func(s *Scenario) {
+		change("steady", "three brokers at a fixed 2,000 messages a second, latency measured from each message's scheduled send time", 3, func(s *Scenario) {
 			s.Rate = 2000
 		}),
 		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {

@@ -11,7 +11,8 @@ import (
 // would not be reproducible. Other goroutines run only while the driver sleeps until the next event.
 //
 // A goroutine that holds the processor must not block or make system calls, because the runtime
-// panics if such a call takes long. So its output is buffered until it releases the processor.
+// panics if such a call takes long. So the goroutine's output is buffered until it releases the
+// processor.
 type simProcessor struct {
 	held    int
 	printed []func()
@@ -38,7 +39,7 @@ func (t *simProcessor) release() {
 	t.print()
 }
 
-// end releases all holds when the run fails or is over.
+// end undoes all calls of hold. It is called when the run fails or is over.
 func (t *simProcessor) end() {
 	for t.held > 0 {
 		t.release()

@@ -12,7 +12,7 @@ type Confirmation struct{ record *pending }
 func (c Confirmation) Done() <-chan struct{} { return c.record.promise.done() }
 
 // Err returns the error that Publish would have returned, or nil for a confirmed message. It also
-// returns nil before Done is closed.
+// returns nil until the channel from Done is closed.
 func (c Confirmation) Err() error {
 	if c.record.promise.kept() {
 		return c.record.err
@@ -68,7 +68,7 @@ func (p *promise) resolve() {
 
 func (p *promise) kept() bool { return p.channel.Load() == keptChannel }
 
-// recordsAhead is how many records (values of type pending) are allocated at once, as one block. A
+// recordsAhead is the number of publish records that are allocated at once, as one block. A
 // Confirmation keeps all records of its block in memory, but not their messages.
 const recordsAhead = 32
 

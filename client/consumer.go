@@ -37,10 +37,10 @@ type ConsumerConfig struct {
 	Retry Retry
 	// OnFailure decides how a delivery is settled when its last attempt fails.
 	OnFailure OnFailure
-	// Drain is how long running handlers may continue after the consumer stops; then their contexts
-	// are cancelled. Default 30 s.
+	// Drain is how long running handlers may continue after the consumer stops. After that time, their
+	// contexts are cancelled. Default 30 s.
 	Drain time.Duration
-	// Exclusive makes this the queue's only consumer.
+	// Exclusive makes this consumer the queue's only consumer.
 	Exclusive bool
 	// Priority ranks the consumer: the broker serves higher priorities first.
 	Priority int
@@ -164,7 +164,7 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, leave func(), er
 }
 
 // whyEnded returns ErrClosed if a consumer's context ended because the client was closed. It
-// returns nil if the caller ended the context.
+// returns nil if the application ended the context.
 func whyEnded(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, ErrClosed) {
 		return ErrClosed

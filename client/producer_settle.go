@@ -23,8 +23,8 @@ func (p *Producer) settle() {
 	defer tick.Stop()
 	tick.Stop()
 	ticking := false
-	var late int64         // sequence of the oldest message in flight at the last tick
-	var exhausted *channel // an AMQP channel whose Go channel of returns is closed
+	var late int64         // sequence number of the oldest message in flight at the last tick
+	var exhausted *channel // an AMQP channel whose Go channel for basic.return is closed
 	for {
 		at := p.front()
 		if at.busy && !ticking {
@@ -70,7 +70,7 @@ func (p *Producer) front() front {
 	defer p.mu.Unlock()
 	f := front{channel: p.mu.channel, busy: p.mu.live > 0}
 	p.dropEmpty()
-	// Skip a confirmation that is done only because the channel closed: p.recover handles it.
+	// Skip a confirmation that is done only because the channel closed. p.recover handles that message.
 	if p.mu.flight.len > 0 {
 		if r := p.mu.flight.at(0); !r.settled() || !p.lost(r) {
 			f.confirmed, f.sequence = r.confirmation.Done(), r.sequence
@@ -79,7 +79,8 @@ func (p *Producer) front() front {
 	return f
 }
 
-// dropEmpty removes the nil slots at the front of the flight list. REQUIRES: mu held.
+// dropEmpty removes the nil slots at the front of the flight list, which holds the messages in
+// flight. REQUIRES: mu held.
 func (p *Producer) dropEmpty() {
 	for flight := &p.mu.flight; flight.len > 0 && flight.at(0) == nil; {
 		flight.pop()
@@ -92,8 +93,8 @@ func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
-// sweep ends the settled messages at the front of the flight list. If its argument is true, it
-// checks the whole list.
+// sweep gives results to the messages at the front of the flight list whose confirms have arrived.
+// If its argument is true, it checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -117,7 +118,7 @@ func (p *Producer) sweep(all bool) {
 	}
 	p.mu.settled = settled
 	// Read the returns only after checking the confirms. A message's basic.return arrives before its
-	// confirm, so the return of every message that was found to be confirmed has already arrived.
+	// confirm. So if a message was found to be confirmed, any return for it has already arrived.
 	p.noteReturns(p.mu.channel)
 	for _, i := range settled {
 		r := flight.at(i)
@@ -140,7 +141,7 @@ func (p *Producer) sweep(all bool) {
 	}
 }
 
-// confirmed ends a message that is confirmed. REQUIRES: mu held.
+// confirmed gives a confirmed message its result. REQUIRES: mu held.
 func (p *Producer) confirmed(r *pending) {
 	if r.returned != nil {
 		p.client.counts.returned.Add(1)
@@ -172,8 +173,8 @@ func (p *Producer) note(r amqp.Return) {
 	p.noteReturn(&r)
 }
 
-// noteReturn marks a message as returned by the broker. If several messages have the same id, it
-// marks the oldest. If the message is not in the flight list yet, the return is saved in
+// noteReturn marks a message as returned by the broker. If several messages have the same id, the
+// oldest is marked. If the message is not in the flight list yet, the return is saved in
 // earlyReturns. REQUIRES: mu held.
 func (p *Producer) noteReturn(back *amqp.Return) {
 	for i := range p.mu.flight.len {
@@ -215,7 +216,8 @@ func newUnroutableError(back *amqp.Return) *UnroutableError {
 
 // expire fails the messages that are older than the producer's Timeout, and retries nacked messages
 // whose backoff has expired. A message that times out in flight stays in the flight list until the
-// broker confirms or nacks it, or the channel closes. It is not resent. O(pending messages).
+// broker confirms or nacks it, or the channel closes. Such a message is not resent. The method takes
+// O(pending messages) time.
 func (p *Producer) expire() {
 	now := time.Now()
 	p.mu.Lock()

@@ -66,8 +66,8 @@ func (s *subscription) empty() (bool, error) {
 	return q.Messages == 0, err
 }
 
-// close sends the pending settlements and closes the channel, which requeues the unsettled
-// deliveries.
+// close sends the pending acks and nacks, and closes the channel. Closing the channel requeues the
+// unsettled deliveries.
 func (s *subscription) close() {
 	s.settlements.close()
 	withCloseTimeout(func() { _ = s.channel.Close() }) // The channel may be closed already.
@@ -84,8 +84,8 @@ func withCloseTimeout(fn func()) {
 	}, func(struct{}) {})
 }
 
-// within runs fn and returns its result. If ctx ends first, it returns ctx's cause. If fn then
-// succeeds later, fn's result is passed to the second callback for cleanup.
+// within runs fn and returns its result. If ctx ends first, within returns ctx's cause. If fn succeeds
+// after that, its result is passed to the second callback for cleanup.
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
 	type result struct {
 		value T

@@ -17,10 +17,10 @@ const (
 	// TransferLeader calls raft's TransferLeader, with the broker Action.To as the new leader.
 	TransferLeader
 	// Fence makes this member permanently refuse leaders whose term is below Action.Term (see Fence in
-	// package replicate). Once that refusal is durable, LocalState.Fence reports the term.
+	// package replicate). Once that refusal is durable, LocalState.Fence reports Action.Term.
 	Fence
-	// Promoted reports that a member became the leader. The owner adds the action's Promotion to a
-	// History, logs it and counts it.
+	// Promoted reports that a member became the leader. The owner adds Action.Promotion to a History,
+	// and also logs and counts the promotion.
 	Promoted
 )
 
@@ -55,8 +55,8 @@ func (e *Elector) send(to string, m Message) {
 	e.act(Action{Kind: Send, To: to, Message: m})
 }
 
-// broadcast sends m to every other voter, even if it seems dead: a voter may be back before the
-// backbone notices.
+// broadcast sends m to every other voter, even to a voter that seems dead: the voter may be
+// running again before the backbone notices.
 func (e *Elector) broadcast(m Message) {
 	for i := range e.voters {
 		if i != e.self {

@@ -2,17 +2,17 @@ package elect
 
 import "time"
 
-// A broker is "missed" if other brokers cannot reach it. missedTime is how long a broker must be
-// missed before the elector reacts. The delay is needed because a broker that has just started
-// connects to its peers one by one.
+// missedTime is how long a broker must be "missed" before the elector reacts. A broker is missed if
+// other brokers cannot reach it. The delay is needed because a broker that has just started connects
+// to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, each of
-// two brokers may get a report that the other cannot reach it. Without this minimum, they would pass
-// leadership back and forth until both have fresh reports.
+// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two
+// brokers may each be told that they are unreachable from the other broker. Without this minimum,
+// they would pass leadership back and forth until both have fresh reports.
 const minMissedTenure = 500 * time.Millisecond
 
-// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: every peer misses a
+// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: no peer can reach a
 // dead broker, so such reports say nothing about that broker's links.
 func (e *Elector) updateMissed(now time.Time) {
 	for i := range e.voters {
@@ -28,6 +28,6 @@ func (e *Elector) updateMissed(now time.Time) {
 	}
 }
 
-// isMissed reports whether other brokers have missed this broker for so long that the elector must
-// react.
+// isMissed reports whether other brokers have been unable to reach this broker for so long that the
+// elector must react.
 func (e *Elector) isMissed(now time.Time) bool { return e.voters[e.self].missedAt.Equal(now) }

@@ -23,21 +23,21 @@ type model struct {
 
 type modelGroup struct {
 	floor    entry.Position
-	tried    uint64                // index of a failed checkpoint that may still have reached the disk
-	entries  map[uint64]modelEntry // all entries above the floor, and unreleased ones below it
+	tried    uint64                // index of a checkpoint that failed but may still have reached the disk
+	entries  map[uint64]modelEntry // all entries above the floor (the checkpoint), and unreleased ones below it
 	last     uint64
 	hard     HardState
 	released map[uint64]bool
-	refilled map[uint64]modelEntry // refilled entries that wait for a checkpoint
+	refilled map[uint64]modelEntry // entries from Refill that are waiting for a checkpoint
 	life     *life
 }
 
-// life records every entry written to a group since the last Log.Forget of that group. The goroutine
-// of the type "player" changes it.
+// life records every entry written to a group since the last Log.Forget of that group. Only the
+// goroutine that runs the random operations changes it.
 type life struct {
 	ordinal int // how many times the group was forgotten before
 	written map[uint64][]modelEntry
-	top     uint64 // the highest index that the group had in any life
+	top     uint64 // the highest index that the group has ever had, also before Log.Forget
 }
 
 func newLife(ordinal int, top uint64) *life {
@@ -49,7 +49,7 @@ func (g *modelGroup) known() bool {
 	return g.last > 0 || g.life.ordinal == 0 && g.hard != (HardState{})
 }
 
-// committed returns the index up to which the group's own entries are final.
+// committed returns the index up to which the group's appended (not refilled) entries are final.
 func (g *modelGroup) committed() uint64 { return max(g.hard.Commit, g.floor.Index, g.tried) }
 
 // live returns the entries whose bodies are needed.
@@ -77,7 +77,7 @@ type write struct {
 
 	refill  bool            // the entry comes from Refill
 	install *entry.Position // position of a checkpoint from a leader
-	forget  *life           // set by Forget: the group's new life
+	forget  *life           // set by Forget: the group's new, empty history of entries
 }
 
 func newModel() *model { return &model{groups: map[entry.GroupID]*modelGroup{}} }
@@ -172,8 +172,8 @@ func (w *model) clone() *model {
 	return c
 }
 
-// differs describes how a log differs from the model, or returns "". The commit index is only a
-// hint, so of the hard state only term and vote must match.
+// differs describes how a log differs from the model, or returns "". In the hard state, only the
+// term and the vote must match, because the commit index is only a hint.
 func (w *model) differs(l *Log) string {
 	for id, g := range w.groups {
 		_, last, ok := l.Bounds(id)
@@ -196,7 +196,7 @@ func (w *model) differs(l *Log) string {
 				continue
 			}
 			if err != nil || !bytes.Equal(b, body(id, e.term, i, e.size)) {
-				return fmt.Sprintf("group %d: entry %d: error %v, payload starts with %x, want term %d; payload has %d bytes, want %d (floor %v, last index %d, released %v)", id, i, err, b[:min(16, len(b))], e.term, len(b), e.size, floor, last.Index, g.released[i])
+				return fmt.Sprintf("group %d: entry %d: Read returned error %v and a payload that starts with %x, want the payload of term %d; the payload has %d bytes, want %d (floor %v, last index %d, released %v)", id, i, err, b[:min(16, len(b))], e.term, len(b), e.size, floor, last.Index, g.released[i])
 			}
 			if term, err := l.Term(id, i); i >= floor.Index && (err != nil || term != e.term) {
 				return fmt.Sprintf("group %d: entry %d has term %d, want %d: %v", id, i, term, e.term, err)
@@ -234,7 +234,7 @@ func (f *life) differs(l *Log, id entry.GroupID) string {
 		b, err := l.Read(id, i, nil)
 		written := func(e modelEntry) bool { return bytes.Equal(b, body(id, e.term, i, e.size)) }
 		if err == nil && !slices.ContainsFunc(f.written[i], written) {
-			return fmt.Sprintf("group %d: entry %d from before Forget has reappeared in life %d", id, i, f.ordinal)
+			return fmt.Sprintf("group %d: entry %d from before Forget has reappeared (the group was forgotten %d times)", id, i, f.ordinal)
 		}
 	}
 	return ""
@@ -250,8 +250,8 @@ type player struct {
 	files  *disk
 	o      Options
 
-	// done is the model as of the last finished append. The field "pending" holds the later writes,
-	// which are in flight. files.mu guards both fields, since the crash hook reads them.
+	// done is the model as of the last finished append. The next field holds the later writes, which
+	// are still in flight. files.mu guards both fields, since the crash hook reads them.
 	done    *model
 	pending []write
 	states  map[string]string // expected checkpoint contents, keyed by group/index
@@ -260,7 +260,7 @@ type player struct {
 	installed int
 	forgotten int
 
-	mayFail bool // the disk has errors, which stop the log
+	mayFail bool // true if the test injects disk errors, which stop the log
 
 	crashes   int
 	rewritten uint64
@@ -323,7 +323,7 @@ func (p *player) append() {
 	}
 }
 
-// expect marks writes as in flight until the returned function "done" is called.
+// expect marks writes as in flight until the returned function is called.
 func (p *player) expect(writes []write) (done func(error), ready <-chan struct{}) {
 	p.locked(func() {
 		p.pending = append(p.pending, writes...)
@@ -352,7 +352,7 @@ func (p *player) expect(writes []write) (done func(error), ready <-chan struct{}
 	}, told
 }
 
-// settle waits for every append.
+// settle waits until all earlier appends have finished.
 func (p *player) settle() {
 	if err := await(p.log, Append{Group: 9}); err != nil && !p.mayFail {
 		p.t.Fatal(err)
@@ -463,7 +463,7 @@ func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 	}
 }
 
-// differsAfterOpen opens the log in dir. It compares the log with the model "done" plus some prefix
+// differsAfterOpen opens the log in dir. It compares the log with the given model plus some prefix
 // of the pending writes.
 func (p *player) differsAfterOpen(dir string, done *model, pending []write) string {
 	l, err := open(dir, p.o, fastFiles{})
@@ -486,7 +486,7 @@ func (p *player) differsAfterOpen(dir string, done *model, pending []write) stri
 			return err.Error()
 		}
 		if want := p.states[fmt.Sprint(id, at.Index)]; string(b) != want {
-			return fmt.Sprintf("checkpoint %q, want %q", b, want)
+			return fmt.Sprintf("the checkpoint contains %q, want %q", b, want)
 		}
 	}
 	return ""

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A process exits while the disk is completely full. The reserve lets the next process open the log
-// and write acks.
+// A process exits while the disk is completely full. The reserved disk space lets the next process
+// open the log and write acks.
 func TestALogStartsOnAFullDisk(t *testing.T) {
 	for name, reserved := range map[string]bool{"with its reserve": true, "without a reserve": false} {
 		t.Run(name, func(t *testing.T) {

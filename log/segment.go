@@ -13,7 +13,7 @@ import (
 // segment is one file in tidwall/wal's format. Log.mu guards the fields size, count and live.
 type segment struct {
 	id    uint32 // ordinal in this process, from 1; place.segment holds this id
-	first uint64 // sequence number of the first record, from 1; it is also the file's name
+	first uint64 // sequence number of the first record, from 1; this number is also the file's name
 	path  string
 	size  int64
 	count uint64 // number of records
@@ -28,7 +28,7 @@ func newSegment(dir string, id uint32, first uint64) *segment {
 	return &segment{id: id, first: first, path: filepath.Join(dir, segmentName(first))}
 }
 
-// maxOpenSegments bounds the file descriptors for reading.
+// maxOpenSegments is the maximum number of segment files that are open for reading.
 const maxOpenSegments = 128
 
 // fileCache keeps up to maxOpenSegments segments open for reading. When it is full, it closes the
@@ -40,9 +40,9 @@ type fileCache struct {
 	done bool
 }
 
-// readSome reads up to len(b) bytes of s at offset, fewer at the end of the file. It reopens the
-// file if another goroutine closes it before the read. It returns os.ErrNotExist for a dropped
-// segment.
+// readSome reads up to len(b) bytes of s at offset, fewer at the end of the file. If another goroutine
+// closes the file before the read, readSome reopens the file. It returns os.ErrNotExist for a
+// dropped segment.
 func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 	for {
 		f, err := c.open(s)

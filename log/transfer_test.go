@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// transfer simulates a leader that sends a checkpoint and its live entries to the player's log.
-// Meanwhile the group may append entries of older terms, but commits none.
+// transfer simulates a leader that sends a checkpoint and the checkpoint's live entries to the log
+// under test. Meanwhile the group may append entries of older terms, but commits none.
 type transfer struct {
 	at      entry.Position
-	entries map[uint64]modelEntry // the leader's entries above the local commit
+	entries map[uint64]modelEntry // the leader's entries above the local commit index
 	live    []uint64
 }
 

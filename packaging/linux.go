@@ -38,7 +38,7 @@ func debs(r *release, out string) ([]string, error) {
 // rpms builds the packages for Fedora, Red Hat, SUSE and their derivatives.
 func rpms(r *release, out string) ([]string, error) {
 	return r.pack(out, rpm.DefaultRPM, func(info *nfpm.Info) {
-		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Depend on paths, because the package with these programs has another name on SUSE.
+		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Depend on paths, because the package with these programs has a different name on SUSE.
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"
@@ -80,8 +80,8 @@ func (r *release) pack(out string, packager nfpm.Packager, finish func(*nfpm.Inf
 	return names, nil
 }
 
-// installed returns the files of a package. It sets the modes explicitly, because a checkout's
-// modes depend on the umask.
+// installed returns the files that a package installs. It sets the file modes explicitly, because
+// the modes in a checkout depend on the umask.
 func (r *release) installed(p program) (files.Contents, error) {
 	completion, err := r.completion()
 	if err != nil {

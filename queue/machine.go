@@ -12,9 +12,9 @@ import (
 // the bodies, and a record of the applied submissions. Applying the same entries gives the same state
 // on every broker.
 //
-// A message costs 20 bytes of memory. Each entry costs 8 bytes, shared by all of its messages. The
-// chunks that store these values add less than a byte. A message with its own expiration costs 12
-// more bytes. An entry that has messages for a queue with a TTL also costs 12 more bytes.
+// A message costs 20 bytes of memory. Each log entry costs 8 bytes, shared by all of its messages.
+// The chunks that store these values add less than a byte. A message with its own expiration costs
+// 12 more bytes. An entry also costs 12 more bytes if it has messages for a queue with a TTL.
 //
 // A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
@@ -26,10 +26,10 @@ type Machine struct {
 	recipients map[entry.SessionID]struct{}
 	entries    table[uint32] // number of references to each entry's messages; key: the entry's index
 	current    uint32        // references to the entry that is being applied
-	entryTimes table[int64]  // batch times, by entry index; noteTime selects the entries that get one
-	needsTime  bool          // the entry being applied has messages that expire by a queue's TTL
+	entryTimes table[int64]  // batch times, by entry index; noteTime decides which entries are included
+	needsTime  bool          // true if the entry being applied has messages that expire by a queue's TTL
 	producers  producers
-	streamRuns int // number of dead-letter runs in all queues: see maxStreamRuns
+	streamRuns int // number of sequence ranges kept for dead letters, in all queues: see maxStreamRuns
 	deathPool  pool[loggedDeath]
 	records    pool[record]
 	counts     pool[uint32]
@@ -55,8 +55,8 @@ type queueState struct {
 	// bodyBytes is the sum of the body sizes.
 	bodySizes *table[uint32]
 	bodyBytes uint64
-	// For a queue that refuses publishes when full, these fields hold the leader's last report: the
-	// unacked messages, and how many more messages the consumers could receive.
+	// For a queue that refuses publishes when it is full, these fields hold the leader's last report:
+	// the totals of the unacked messages, and how many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
@@ -69,7 +69,7 @@ type queueState struct {
 
 // session is the machine's record of a gateway's session.
 type session struct {
-	seq     uint64   // sequence of its last submission
+	seq     uint64   // sequence number of the session's last submission
 	seen    int64    // batch time of that submission
 	refused refusals // which of its publishes were refused
 }
@@ -112,15 +112,15 @@ type Info struct {
 	Bytes    uint64  // total size of the messages' contents
 	Number   uint64  // identifies the relocation that brought the queue to this group: see AppendAbandon
 	Arriving bool    // more messages will arrive from its former group
-	Level            // the highest priority
-	Lower    []Level // the other priorities, highest first
+	Level            // the state of the highest priority
+	Lower    []Level // the state of the other priorities, highest first
 }
 
 // Message is a message in a queue.
 type Message struct {
 	ID         entry.MessageID
 	Ref        entry.Ref
-	Deliveries uint32 // how often it was requeued; saturates at 65534
+	Deliveries uint32 // how many times the message was requeued; saturates at 65534
 }
 
 // NewMachine returns the state before the first entry.
@@ -156,7 +156,7 @@ func (m *Machine) find(id entry.QueueID) *queueState {
 func (m *Machine) Applied() uint64 { return m.applied }
 
 // Now returns the time that the leader put in the last batch, in Unix nanoseconds. This time never
-// goes back.
+// decreases.
 func (m *Machine) Now() int64 { return m.now }
 
 // Queue describes a queue. It returns false if the queue does not exist.
@@ -171,11 +171,11 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 	}, true
 }
 
-// Queues returns the ids of all queues, ascending. O(queues log queues).
+// Queues returns the ids of all queues in ascending order. It takes O(n log n) time for n queues.
 func (m *Machine) Queues() []entry.QueueID { return slices.Sorted(maps.Keys(m.queues)) }
 
-// Session returns the sequence of a session's last submission, and the time of its batch.
-// ok is false if the session is unknown.
+// Session returns the sequence number of a session's last submission, and the time of the batch
+// that contained the submission. The last result is false if the session is unknown.
 func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) {
 	s := m.sessions[id]
 	if s == nil {
@@ -184,7 +184,7 @@ func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) 
 	return s.seq, s.seen, true
 }
 
-// Recipients returns the sessions of gateways that may have been given messages, ascending.
+// Recipients returns, in ascending order, the sessions of gateways that may have been given messages.
 func (m *Machine) Recipients() []entry.SessionID { return slices.Sorted(maps.Keys(m.recipients)) }
 
 // Message looks up a message. It returns false if the message or its queue is gone.
@@ -219,7 +219,7 @@ func (m *Machine) retain(index uint64, n uint32) {
 	}
 }
 
-// release drops n references to an entry, and adds the entry to fx.Released if none is left.
+// release drops n references to an entry. If no reference is left, it adds the entry to fx.Released.
 func (m *Machine) release(index uint64, n uint32, fx *Effects) {
 	if index == m.applied {
 		m.current -= n

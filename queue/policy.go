@@ -13,7 +13,7 @@ import (
 // dispatcher.
 
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
-// and SingleActive keep their original values. Brokers read the op from format level 1 on.
+// and SingleActive keep their original values. The op requires format level 1 or higher.
 //
 // As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. When a
 // byte limit is added, existing messages count with their whole content size, because their body
@@ -28,8 +28,8 @@ func (s Settings) Configured(next Settings) Settings {
 	return next
 }
 
-// configure applies a Configure. O(messages) if the TTL changes, or a byte limit is added or
-// removed.
+// configure applies a Configure op. It takes O(messages) time if the TTL changes, or if a byte limit
+// is added or removed.
 func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	next, err := op.Settings()
 	if err != nil {

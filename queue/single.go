@@ -8,19 +8,20 @@ import (
 // A queue with a single active consumer delivers only to the consumer that attached first. When
 // that consumer detaches, the next one becomes active.
 //
-// The active consumer must stay the same when the leader changes. So each consumer has a number, its
-// precedence. The leader sends this number to the consumer's gateway, which passes it to the next leader:
+// The active consumer must stay the same when the leader changes. So each consumer has a number,
+// called its precedence. The leader sends this number to the consumer's gateway, and the gateway
+// passes the number to the next leader. The rules are:
 //
 //  1. When a consumer attaches, it gets the next number.
-//  2. When a consumer becomes active, it gets the next number with activeFlag, before it gets any
-//     message.
-//  3. Under a new leader, the consumer with activeFlag and the highest number is active. If none
-//     has the flag, the lowest number wins. Several consumers may have the flag, because a leader may
-//     have given up on an active consumer that then reattaches to the next leader. That is why the
-//     latest activation wins. The same rule applies while a queue is being relocated to this group:
-//     see arrival.go.
-//  4. If an active consumer reattaches only after the call of Recovered, it has lost its precedence
-//     and gets a new number.
+//  2. When a consumer becomes active, it gets the next number with activeFlag set. This happens
+//     before the consumer gets any message.
+//  3. Under a new leader, the consumer with activeFlag and the highest number is active. If no
+//     consumer has the flag, the lowest number wins. Several consumers may have the flag: a leader
+//     may have replaced an active consumer that seemed lost, and that consumer may then reattach to
+//     the next leader. That is why the latest activation wins. The same rule applies while a queue
+//     is being relocated to this group: see arrival.go.
+//  4. If an active consumer reattaches only after Dispatcher.Recovered was called, it has lost its
+//     precedence and gets a new number.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -34,7 +35,7 @@ func precedes(a, b uint64) bool {
 }
 
 // Precedence returns a consumer's precedence, to be passed to the next leader as Consumer.Precedence.
-// It is 0 if the consumer is unknown, or its queue has no single active consumer.
+// The result is 0 if the consumer is unknown, or if its queue has no single active consumer.
 func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 	if c := d.consumers[id]; c != nil {
 		return c.Consumer.Precedence
@@ -42,10 +43,10 @@ func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 	return 0
 }
 
-// NewlyActive calls fn for each consumer that became active since the last call, through a Detach
-// or Recovered. The consumer's precedence has changed, so the caller notifies the consumer's gateway
-// before dispatching. The previous active consumer's messages may still be on their way back to the
-// queue. The caller pauses the new consumer until those messages are ready.
+// NewlyActive calls fn for each consumer that Detach or Recovered has made active since the last
+// call. The consumer's precedence has changed, so the caller must notify the consumer's gateway
+// before dispatching. The previous active consumer's messages may not have been requeued yet. The
+// caller must pause the new consumer until those messages are ready.
 func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 	for _, id := range d.newlyActive {
 		if c := d.consumers[id]; c != nil && c.queue.active == c {
@@ -68,7 +69,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		return
 	}
 	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
-	decided := d.recovered && !dq.state.arriving() // While this is false, older consumers may still reattach.
+	decided := d.recovered && !dq.state.arriving() // While this condition is false, older consumers may still reattach.
 	if c.Consumer.Precedence == 0 || decided && c.Consumer.Precedence >= activeFlag {
 		d.lastPrecedence++
 		c.Consumer.Precedence = d.lastPrecedence
@@ -79,7 +80,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 	case dq.active == nil:
 		dq.active = c
 	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader, consumers reattach in any order.
-		dq.active.leaveList() // If the replaced consumer was woken, wakeNext wakes its channel's next consumer.
+		dq.active.leaveList() // If the replaced consumer had been woken, wakeNext wakes the next consumer of the same channel.
 		dq.active = c
 	}
 }
@@ -92,8 +93,8 @@ func (d *Dispatcher) activate(c *consumer) {
 	c.queue.active = c
 }
 
-// replaceActive makes the next consumer active after the active one left. O(consumers of the
-// queue).
+// replaceActive makes the next consumer active after the active one has left. It takes O(n) time for
+// a queue with n consumers.
 func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	dq.active = nil
 	for _, c := range dq.consumers {
@@ -104,7 +105,7 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if d.recovered && !dq.state.arriving() { // While this is false, an older consumer may still reattach.
+	if d.recovered && !dq.state.arriving() { // While this condition is false, an older consumer may still reattach.
 		d.activate(dq.active)
 	}
 	d.newlyActive = append(d.newlyActive, dq.active.ID)
@@ -112,7 +113,8 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 }
 
 // confirmActive gives each active consumer a new precedence after a change of leader. Later leaders
-// then prefer that consumer to any formerly active one that this leader has given up on. O(queues).
+// then prefer that consumer to any consumer that was active earlier and that this leader considers
+// lost. The method takes O(queues) time.
 func (d *Dispatcher) confirmActive() {
 	var single []*dispatchQueue
 	for _, dq := range d.queues {

@@ -36,7 +36,7 @@ func TestRingMatchesSliceModel(t *testing.T) {
 	limit := int64(100 * entryOverhead)
 	ring := testRing(limit)
 	var twin []Entry
-	var old uint64          // entries below this index are old
+	var old uint64          // ring.forget may drop only entries below this index
 	var appendedBytes int64 // bytes appended since the last call of ring.forget
 	for range 20000 {
 		next := uint64(1)

@@ -1,6 +1,6 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
-// choose. Lean uses less CPU, which leaves more for the broker under test. JetStream talks to NATS
-// servers, which don't speak AMQP. The package measures nothing itself.
+// choose. The client Lean uses less CPU time, which leaves more for the broker under test. JetStream
+// talks to NATS servers, which don't speak AMQP. The package measures nothing itself.
 package driver
 
 // Driver connects to a broker. Each Open method creates a new connection.
@@ -8,8 +8,8 @@ type Driver interface {
 	// OpenAdmin opens a connection for declaring and deleting.
 	OpenAdmin(url string) (Admin, error)
 	// OpenPublisher opens a connection with publisher confirms. The driver calls the callback for each
-	// confirm, from a single goroutine. Tags count the publishes from 1. If multiple is true, the
-	// confirm also covers all earlier tags.
+	// confirm, from a single goroutine. Tags count the publishes from 1. If the "multiple" flag is set,
+	// the confirm also covers all earlier tags.
 	OpenPublisher(url string, to Route, confirmed func(tag uint64, multiple, ack bool)) (Publisher, error)
 	// OpenConsumer opens a connection and consumes from the route's queue with manual acks and the
 	// given prefetch. The driver calls the callback for each delivery, from a single goroutine. The
@@ -43,19 +43,19 @@ type Admin interface {
 
 // Publisher publishes to one route. It is not safe for concurrent use.
 type Publisher interface {
-	// Publish sends or buffers body. The caller may reuse body afterwards.
+	// Publish sends or buffers a message. The caller may reuse the body's slice afterwards.
 	Publish(persistent bool, body []byte) error
 	// Flush sends what is buffered. It is called before waiting for confirms.
 	Flush() error
-	// Failed receives the reason when the connection or channel ends before
-	// Close is called.
+	// Failed returns a Go channel that receives the reason if the connection or the AMQP channel ends
+	// before Close is called.
 	Failed() <-chan error
 	Close() error
 }
 
 // Consumer consumes on one channel. Ack may be called from the delivery callback.
 type Consumer interface {
-	// Ack settles the delivery with that tag. If multiple is set, it also settles all earlier ones.
+	// Ack settles the delivery with the given tag. If the flag is set, it also settles all earlier deliveries.
 	Ack(tag uint64, multiple bool) error
 	Failed() <-chan error
 	// Close closes the connection and waits until the last call of the delivery callback has returned.

@@ -86,13 +86,13 @@ func (p *leanPublisher) onFrame(frame amqp.Frame) error {
 	return nil
 }
 
-// leanConsumer's fields belong to the reading goroutine.
+// leanConsumer is the Consumer of the Lean driver. Its fields belong to the reading goroutine.
 type leanConsumer struct {
 	*leanConn
 	deliver func(Delivery)
 
 	next    Delivery // the delivery whose content is being read
-	missing uint64   // bytes of its body not yet read
+	missing uint64   // number of bytes of that delivery's body that are not yet read
 	body    []byte   // reused buffer for a body that spans several frames
 }
 
@@ -115,7 +115,7 @@ func (Lean) OpenConsumer(url string, from Route, prefetch int, deliver func(Deli
 	return consumer, nil
 }
 
-// Ack buffers the ack. onFrame flushes it once the socket has no further frame.
+// Ack buffers the ack. onFrame flushes the buffer when no further incoming frame is waiting.
 func (c *leanConsumer) Ack(tag uint64, multiple bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -39,7 +39,7 @@ func Null(ctx context.Context, listener net.Listener) error {
 type nullBroker struct {
 	mu        sync.Mutex
 	queues    map[string]*nullQueue
-	exchanges map[string][]*nullQueue // fanout
+	exchanges map[string][]*nullQueue // the queues bound to each fanout exchange
 }
 
 // queue returns the named queue, creating it if needed.
@@ -79,13 +79,13 @@ type nullQueue struct {
 	next      int
 }
 
-// nullConsumer's counts are guarded by its queue's mu.
+// nullConsumer is a consumer of a nullQueue. The queue's mutex guards the consumer's counters.
 type nullConsumer struct {
 	queue           *nullQueue
 	conn            *nullConn
 	channel         uint16
 	tag             string
-	prefetch        uint64 // 0: no bound
+	prefetch        uint64 // 0 means no limit
 	handed, settled uint64
 	gone            bool
 }
@@ -127,7 +127,7 @@ func (q *nullQueue) settle(c *nullConsumer, tag uint64, multiple bool) {
 }
 
 // hand delivers a message to the next consumer with credit, and waits if none has credit. If the
-// queue has no consumers, hand drops the message.
+// queue has no consumers, the message is dropped.
 func (q *nullQueue) hand(exchange, key, properties, body []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -18,9 +18,8 @@ type Error struct {
 	Text string
 	// Class and Method identify the method that caused the error. They are 0 if no method did.
 	Class, Method uint16
-	// Connection is true if the error closes the whole connection, false
-	// if it closes its channel. On channel 0 every error closes the
-	// connection: use OnConnection there.
+	// Connection is true if the error closes the whole connection, and false if the error closes only
+	// a channel. On channel 0, every error closes the connection, so use OnConnection there.
 	Connection bool
 }
 
@@ -35,7 +34,7 @@ func (e *Error) At(id MethodID) *Error {
 }
 
 // OnConnection returns a copy of e that closes the connection. Use it for errors on channel 0. For
-// example, a refused login has code 403, which on any other channel closes only that channel.
+// example, a refused login has code 403, although on other channels that code closes only the channel.
 func (e *Error) OnConnection() *Error {
 	c := *e
 	c.Connection = true
@@ -57,8 +56,8 @@ func newError(code uint16, hard bool, format string, args ...any) *Error {
 	return &Error{Code: code, Text: TruncateText(text), Connection: hard}
 }
 
-// TruncateText shortens s to fit a short string. Like RabbitMQ
-// (rabbit_binary_generator:map_exception) it keeps at most 252 bytes and appends "...". It never
+// TruncateText shortens s to fit an AMQP short string. If s is too long, the function keeps at most
+// 252 bytes and appends "...", as RabbitMQ does (rabbit_binary_generator:map_exception). It never
 // splits a rune.
 func TruncateText(s string) string {
 	if len(s) <= maxReplyText {

@@ -2,18 +2,18 @@ package amqp
 
 import "io"
 
-// source supplies a Reader with bytes. Its read method reads once into Reader.readSpace and calls
-// Reader.recordRead. It returns 0 bytes only together with an error.
+// source supplies a Reader with bytes. Its method reads once into the buffer from Reader.readSpace,
+// and then calls Reader.recordRead. The method returns 0 bytes only together with an error.
 type source interface {
 	read(r *Reader) (n int, err error)
 }
 
-// maxEmptyReads bounds how often a stream may return nothing and no error.
+// maxEmptyReads limits how many times in a row a stream may return neither bytes nor an error.
 const maxEmptyReads = 100
 
 // streamSource reads from any io.Reader. Such a stream can't be polled. If a read didn't fill the
-// buffer, the next read will probably block, so it gets the smallest buffer. Once a read fills the
-// smallest buffer, the following read gets a larger one.
+// buffer, the next read will probably block, so that read gets the smallest buffer. Once a read fills
+// the smallest buffer, the following read gets a larger buffer.
 type streamSource struct {
 	stream  io.Reader
 	drained bool

@@ -27,7 +27,7 @@ type Backbone struct {
 	conns    [classes]*conn
 	members  *membership
 	detours  detours
-	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the epoch of a peer that hears this broker, else 0
+	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the peer's epoch if the peer hears this broker, else 0
 	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a link to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
@@ -35,7 +35,7 @@ type Backbone struct {
 
 	serverPayload atomic.Int64 // the NATS server's maximum payload size; 0 while unknown
 
-	closing   atomic.Bool // Leave or Close was called
+	closing   atomic.Bool // true once Leave or Close was called
 	once      sync.Once
 	callbacks struct {
 		sync.RWMutex // held for reading by NATS callbacks
@@ -45,9 +45,9 @@ type Backbone struct {
 
 // Start starts the embedded NATS server, or connects to the external ones. If the listen address has a
 // host name that does not resolve yet, Start waits until the name resolves or ctx ends.
-// Peers come up later (Handler.PeerUp). Brokers may be started in any order. Handlers
-// may be called before Start has returned. Errors wrap ErrConfig, or say why the
-// address can't be listened on.
+// Start does not wait for peers; Handler.PeerUp reports them later. Brokers may be started in any
+// order. Handlers may be called before Start has returned. An error either wraps ErrConfig, or says
+// why the server can't listen on the address.
 func Start(ctx context.Context, config Config) (*Backbone, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -138,7 +138,7 @@ func (b *Backbone) Send(c Class, to string, payload []byte) error {
 	return b.sendDatagram(c, 1<<n, payload)
 }
 
-// Broadcast is like Send, but uses a single publish to reach every peer that is up.
+// Broadcast is like Send, but uses a single NATS publish to reach every peer that is up.
 func (b *Backbone) Broadcast(c Class, payload []byte) error {
 	var set uint64
 	for _, n := range b.roster().others {
@@ -166,11 +166,11 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 	return nil
 }
 
-// SendLink joins the pieces of payload into one message, and appends it to the links of several
-// peers. The message is published once for all links that can accept it now. SendLink never blocks.
-// It copies the pieces into a pooled buffer, in O(bytes). A *SendError lists the peers that did not get
-// the message, with ErrDown, ErrFull or ErrHeld. ErrUnknownPeer, ErrTooLarge and ErrClosed apply to
-// all peers.
+// SendLink joins the pieces of payload into one message, and appends the message to the links of
+// several peers. The message is published once for all links that can accept it now. SendLink never
+// blocks. It copies the pieces into a pooled buffer, in O(bytes) time. A *SendError lists the peers
+// that did not get the message, each with ErrDown, ErrFull or ErrHeld. The errors ErrUnknownPeer,
+// ErrTooLarge and ErrClosed apply to all peers.
 func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
 	if b.closing.Load() {
 		return ErrClosed
@@ -207,8 +207,8 @@ func (b *Backbone) Writable(c Class, to string, size int) bool {
 		b.conns[c].out.refusals([]uint8{n}, int64(size+messageCost)) == nil
 }
 
-// Heard returns when a peer last sent any frame. If the peer has sent none yet, Heard returns when it
-// came up. It returns zero if the peer is down. A live peer is heard at least every 100 ms.
+// Heard returns when a peer last sent any frame. If the peer has sent none yet, Heard returns when the
+// peer came up. If the peer is down, the result is zero. A live peer is heard at least every 100 ms.
 func (b *Backbone) Heard(from string) time.Time {
 	n, ok := b.other(from)
 	if !ok || b.epochs[n].Load() == 0 {
@@ -253,9 +253,9 @@ func (b *Backbone) Reopen(c Class, to string) {
 	}
 }
 
-// Leave announces a planned stop and waits until every peer that is up has acknowledged it. If ctx
-// ends first, Leave returns ctx's error. Links neither send nor receive afterwards. The caller must
-// still call Close.
+// Leave announces a planned stop and waits until every peer that is up has acknowledged the
+// announcement. If ctx ends first, Leave returns ctx's error. Links neither send nor receive
+// afterwards. The caller must still call Close.
 func (b *Backbone) Leave(ctx context.Context) error {
 	if b.closing.Swap(true) {
 		return ErrClosed

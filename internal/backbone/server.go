@@ -16,7 +16,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// routeUser is the user of all routes; the password derives from the secret.
+// routeUser is the user name for all routes (links between the embedded servers). The password is
+// derived from the cluster's secret.
 const routeUser = "mirrormq"
 
 // startServer starts the embedded server and waits until it listens. The returned
@@ -76,8 +77,8 @@ func serverOptions(c Config) (*server.Options, error) {
 		Host: "127.0.0.1", Port: server.RANDOM_PORT,
 		NoSigs: true, NoSystemAccount: true,
 		MaxPayload: int32(c.MaxPayload),
-		// The server closes a client connection with more than MaxPending bytes pending, and stalls
-		// publishers at three quarters of that. Config.Transit keeps traffic far below this limit.
+		// The server closes a client connection that has more than MaxPending bytes pending, and stalls
+		// publishers at three quarters of that limit. Config.Transit keeps traffic far below the limit.
 		MaxPending: 4*maxBrokers*int64(c.Transit+c.MaxPayload) + 64*mebibyte,
 		Cluster: server.ClusterOpts{
 			Name: c.Cluster, Host: host, Port: port, NoAdvertise: true,
@@ -118,7 +119,7 @@ func serverOptions(c Config) (*server.Options, error) {
 	return options, nil
 }
 
-// withRoute adds a route to address, keeping the routes in the server's sort order.
+// withRoute adds a route for the given address, and keeps the routes in the server's sort order.
 func withRoute(routes []*url.URL, cluster *server.ClusterOpts, address string) []*url.URL {
 	route := &url.URL{Scheme: "nats-route", Host: address}
 	if cluster.Username != "" {

@@ -21,7 +21,7 @@ const (
 
 	challengeHeader = "X-Challenge"
 	proofHeader     = "X-Proof"
-	// proofTime limits the wait for the listener's answer. maxAnswer limits its size in bytes.
+	// proofTime limits the wait for the listener's answer. maxAnswer limits the answer's size in bytes.
 	proofTime = 30 * time.Second
 	maxAnswer = 4096
 )
@@ -37,7 +37,7 @@ func (a *Access) proof(client, challenge string) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// Prove answers the challenge of Dial. It needs no login, since the answer reveals nothing.
+// Prove answers the challenge that Dial sends. It needs no login, since the answer reveals nothing.
 func (a *Access) Prove(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(proofHeader, a.proof(r.RemoteAddr, r.Header.Get(challengeHeader)))
 	w.WriteHeader(http.StatusNoContent)
@@ -50,7 +50,7 @@ func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil || a.Key == "" { // A broker of version 0.2.0 has no key, and may still run during an upgrade.
+	if err != nil || a.Key == "" { // A broker of version 0.2.0 has no key, and may still be running during an upgrade.
 		return conn, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })

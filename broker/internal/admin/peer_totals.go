@@ -63,7 +63,7 @@ func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, 
 	}
 }
 
-// addTo adds all recorded totals to this broker's totals.
+// addTo adds all recorded totals to the given totals of this broker.
 func (p *peerTotals) addTo(of httpapi.QueueName, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,7 +48,7 @@ func TestQueuePagesMatchUnpagedList(t *testing.T) {
 		}
 		for i := range max(len(shown), len(want)) {
 			if i >= len(shown) || i >= len(want) || shown[i] != want[i] {
-				t.Errorf("%+v: the pages have %d queues and the unpaged list has %d; from index %d the pages have %.50v, want %.50v", c, len(shown), len(want), i, shown[min(i, len(shown)):], want[min(i, len(want)):])
+				t.Errorf("case %+v: the pages have %d queues and the unpaged list has %d; from index %d on, the pages have %.50v, want %.50v", c, len(shown), len(want), i, shown[min(i, len(shown)):], want[min(i, len(want)):])
 				break
 			}
 		}

@@ -53,7 +53,7 @@ func expectSoon(t *testing.T, what string, holds func() bool) {
 	deadline := time.Now().Add(20 * time.Second)
 	for tick := time.Tick(5 * time.Millisecond); !holds(); <-tick {
 		if time.Now().After(deadline) {
-			t.Fatalf("expected %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 		}()
 		return served
 	}
-	flood := bytes.Repeat(amqp.AppendHeartbeat(nil), 1<<17) // It fills the buffers as publishes do.
+	flood := bytes.Repeat(amqp.AppendHeartbeat(nil), 1<<17) // These heartbeats fill the buffers, as publishes would.
 	beating, stuck, deaf, lost := sending(amqp.AppendHeartbeat(nil)), sending(flood), sending(flood), sending(flood)
 	deaf.outbox.sendFrames(flood)
 	expectSoon(t, "the buffer to fill", func() bool { return inspect(lost.socket).unread >= mayBeFull })

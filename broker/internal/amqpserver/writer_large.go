@@ -10,8 +10,8 @@ import (
 
 // A writer reserves memory before it loads a large body, and copies the body to its buffer piece by
 // piece. A write to the socket uses only that buffer. So if a write blocks while other writers wait
-// for memory, the body can be freed, and the slow client holds nothing but the buffer. When the
-// write returns, the writer waits for its turn and loads the body again.
+// for memory, the body can be freed, and the slow client then occupies only the buffer. When the
+// write returns, the writer waits until it can reserve memory, and loads the body again.
 //
 // Writing straight from the body would save a copy, but a blocked write would pin the whole body.
 
@@ -27,13 +27,14 @@ const (
 	maxBodyTime = time.Second
 )
 
-// bodyMemory counts the bytes of the large bodies that writers have loaded. Safe from any goroutine.
+// bodyMemory counts the bytes of the large bodies that writers have loaded. It is safe for
+// concurrent use.
 type bodyMemory struct {
 	sharedWindow
 	awaited atomic.Int64 // number of writers that wait for room
 	watched atomic.Bool  // whether a call of reclaim is scheduled
 	// writes lists the writers that have a reservation and are writing to their sockets. While a
-	// writer is listed, this mutex guards writer.large and writer.bodies.
+	// writer is listed, the embedded mutex guards writer.large and writer.bodies.
 	writes struct {
 		sync.Mutex
 		deadlines map[*writer]time.Time
@@ -113,7 +114,7 @@ func (w *writer) reserveBody(size int) error {
 	}
 }
 
-// freeBody frees the writer's large body and its reservation, if it has one.
+// freeBody frees the writer's large body and the memory reserved for the body, if there is any.
 func (w *writer) freeBody() {
 	if w.large.reserved == 0 {
 		return

@@ -45,7 +45,7 @@ type Connector func(context.Context, backbone.Config) (Backbone, error)
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
 	// Pending returns the time at which the log began to wait for the current write, and the duration
-	// of the slowest recent write. ok is false if no write is in progress.
+	// of the slowest recent write. The last result is false if no write is in progress.
 	Pending() (since time.Time, slowest time.Duration, ok bool)
 }
 
@@ -88,12 +88,12 @@ type Cluster struct {
 	mu struct {
 		sync.Mutex
 		promotions *elect.History
-		// refusals records the gateways that missed a leader's message. It maps broker and group to the
-		// leader's term.
+		// refusals records the gateways that missed a message from a leader. It maps the gateway's broker
+		// and the group to the leader's term.
 		refusals map[string]map[entry.GroupID]uint64
-		// mismatches holds the brokers whose different release, --copies or --groups was already logged.
+		// mismatches holds the brokers for which a different release, --copies or --groups was already logged.
 		mismatches map[string]bool
-		// clocks holds the brokers whose wall clock is known to differ.
+		// clocks holds the brokers whose wall clock is known to differ from this broker's clock.
 		clocks map[string]bool
 	}
 }
@@ -111,7 +111,7 @@ type Config struct {
 	Given map[string]string
 	// StartsAlone starts the broker without a backbone; the method Open adds one later.
 	StartsAlone bool
-	// Connect joins the backbone; nil for backbone.Start.
+	// Connect joins the backbone. Nil means backbone.Start.
 	Connect Connector
 	// Data is the directory for the other brokers' incarnations and for incoming checkpoints.
 	Data string
@@ -139,7 +139,7 @@ type Broker interface {
 	SmallestQuorum(entry.GroupID) int
 	// Answer handles a request from another broker's HTTP API.
 	Answer([]byte) []byte
-	// Ready reports whether clients are served.
+	// Ready reports whether the broker serves clients.
 	Ready() bool
 	// Fail is called with an error that is fatal to the broker.
 	Fail(error)
@@ -193,7 +193,7 @@ func New(config Config) (*Cluster, error) {
 	return c, err
 }
 
-// Start connects to the other brokers, unless this one is standalone. The groups must be open.
+// Start connects to the other brokers, unless this broker is standalone. The groups must be open.
 func (c *Cluster) Start(ctx context.Context) (err error) {
 	c.starting.Add(1)
 	defer c.starting.Done()
@@ -254,8 +254,8 @@ func (c *Cluster) Run() {
 	}
 }
 
-// Tick is called every elect.BeatInterval, or half as often while all groups that this broker leads
-// are quiescent.
+// Tick does one round of the periodic work. It is called every elect.BeatInterval, or half as often
+// while all groups that this broker leads are quiescent.
 func (c *Cluster) Tick() {
 	c.Pause.Beat()
 	c.beat()
@@ -265,7 +265,7 @@ func (c *Cluster) Tick() {
 	c.notifyWiped()
 }
 
-// Stop tells the other brokers that this one leaves, and disconnects.
+// Stop tells the other brokers that this broker is leaving, and disconnects.
 func (c *Cluster) Stop(ctx context.Context) error {
 	_ = c.backbone().Leave(ctx) // A broker that misses this message still detects the disconnect.
 	return c.Disconnect()
@@ -285,11 +285,11 @@ func (c *Cluster) Living() []string {
 	return c.peers.names(func(p *peer, self bool) bool { return self || p.state == peerTrusted })
 }
 
-// Serving returns the living brokers plus removed brokers that are still reachable, sorted. Clients
-// of a removed broker keep their resources until it stops.
+// Serving returns the brokers from Living plus the removed brokers that are still reachable, sorted.
+// Clients of a removed broker keep their resources until that broker stops.
 func (c *Cluster) Serving() []string { return c.peers.serving() }
 
-// others returns the living brokers except this one.
+// others returns the brokers from Living, except this broker.
 func (c *Cluster) others() []string {
 	return c.peers.names(func(p *peer, _ bool) bool { return p.state == peerTrusted })
 }

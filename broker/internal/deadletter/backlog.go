@@ -12,13 +12,13 @@ import (
 type backlog struct {
 	jobs []*Job
 	next int // the worker has handled jobs[:next]
-	// The flag is true while the backlog is runnable or blocked, or while the worker handles jobs[next].
+	// queued is true while the backlog is runnable or blocked, or while the worker handles jobs[next].
 	queued bool
 }
 
-// merge returns the next job, after moving the messages of later jobs into it, up to about
-// lookupSize messages. That way the log entries of these messages are read only once. The emptied
-// jobs finish together with the returned job.
+// merge moves the messages of later jobs into the next job, until that job has about lookupSize
+// messages, and returns the job. As a result, the log entries of these messages are read only once.
+// The emptied jobs finish together with the returned job.
 func (b *backlog) merge() *Job {
 	j := b.jobs[b.next]
 	if j.merged || j.Cancelled() {
@@ -60,8 +60,8 @@ func (w *Worker) enqueue(j *Job) {
 	}
 }
 
-// The next method waits for a job that is not blocked, and returns it. Once the worker has stopped,
-// further calls return the remaining jobs one by one, even blocked ones, and then nil.
+// next returns a job that is not blocked, and waits for one if necessary. Once the worker has
+// stopped, further calls return the remaining jobs one by one, even blocked ones, and then nil.
 func (w *Worker) next() (j *Job, stopped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -90,7 +90,7 @@ func (w *Worker) next() (j *Job, stopped bool) {
 	return pop(&w.mu.runnable).merge(), w.mu.stopped
 }
 
-// handled advances j's backlog to its next job.
+// handled records that the worker has handled j, and advances j's backlog to the next job.
 func (w *Worker) handled(j *Job) {
 	w.mu.Lock()
 	b := j.backlog
@@ -102,7 +102,7 @@ func (w *Worker) handled(j *Job) {
 	w.closeOne(j)
 }
 
-// closeOne ends one of a job's pending steps, which j.open counts. It then calls Done for the
+// closeOne decrements j.open, the number of the job's pending steps. It then calls Job.Done on the
 // finished jobs at the front of the backlog.
 func (w *Worker) closeOne(j *Job) {
 	w.mu.Lock()

@@ -57,14 +57,14 @@ func (p *plan) planUsers(d *File) error {
 	if !manages {
 		return fmt.Errorf("%w: users: this would leave no administrator: one needs a password and the tag administrator", httpapi.ErrInvalid)
 	}
-	// Put the users who can manage the broker first. Otherwise a user that the file demotes might
-	// still be the only manager at that point, and the demotion would be refused.
+	// Put the users who can manage the broker first. Otherwise the import might demote the only
+	// manager before it has added the new ones, and the demotion would be refused.
 	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)
 	return nil
 }
 
-// ofUser describes the problem if the user or the vhost in the position is unknown. It returns "" if
-// both are known.
+// ofUser checks that the user and the vhost of a definition exist. It returns a description of the
+// problem, or "" if both exist.
 func (p *plan) ofUser(at Position) string {
 	if p.users[at.Name] == nil {
 		return "no_such_user"

@@ -12,7 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// errLastAdministrator is returned for a change that would leave no administrator to undo it.
+// errLastAdministrator is returned for a change that would leave no administrator who could undo
+// the change.
 var errLastAdministrator = errors.New("this is the last administrator with a password: add another one first")
 
 func (s *Source) Users() (users []topology.User) {
@@ -42,9 +43,10 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// propose submits ops to the topology, and returns the error of the first op. Set the flag if the ops
-// create an object, so that the topology's size limit applies. If the leader changes, the ops may be
-// applied but their result lost. In that case the optional callback derives the result from the state.
+// propose submits ops to the topology, and returns the error of the first op. If the ops create an
+// object, the boolean argument must be true, so that the topology's size limit applies. If the leader
+// changes, the ops may be applied although their result is lost. In that case the optional callback
+// derives the result from the topology's state.
 func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)
@@ -103,8 +105,9 @@ func (s *Source) DeleteUser(ctx context.Context, name string) error {
 	return s.propose(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
 }
 
-// foundUser derives the result of putting a user. If the op demotes a user who is still an
-// administrator afterwards, that user was the last administrator and the op was refused.
+// foundUser derives the lost result of an op that adds or changes a user. If the op demotes a user
+// who is still an administrator afterwards, that user was the last administrator and the op was
+// refused.
 func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if u := state.User(made.Name); u != nil && u.Manages() && !made.Manages() {
@@ -114,7 +117,7 @@ func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	}
 }
 
-// foundDeleted derives the result of deleting a user.
+// foundDeleted derives the lost result of an op that deletes a user.
 func foundDeleted(name string) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if state.User(name) != nil {
@@ -124,7 +127,7 @@ func foundDeleted(name string) func(*topology.State) topology.OpResult {
 	}
 }
 
-// foundPermission derives the result of putting a permission.
+// foundPermission derives the lost result of an op that sets a permission.
 func foundPermission(user, vhost string) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if _, there := state.Vhost(vhost); !there {

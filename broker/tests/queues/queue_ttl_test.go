@@ -73,7 +73,7 @@ func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	c.PublishConfirmed("consumed", bt.Texts("there")...)
 	d := bt.Next(t, deliveries)
 	bt.Must(t, d.Ack(false))
-	// The timer starts when the last consumer leaves.
+	// The expiry timer starts when the last consumer leaves.
 	ended := time.Now()
 	bt.Must(t, c.Cancel(d.ConsumerTag, false))
 	bt.AwaitDeleted(t, b, "consumed")

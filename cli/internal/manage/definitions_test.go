@@ -25,7 +25,7 @@ func TestExportedDefinitionsImportIntoAnotherBroker(t *testing.T) {
 	clitest.Run(t, "", "definitions", "import", file, "--api", to).Want(t, exit.OK, "made or changed 0 definitions")
 	one := clitest.Run(t, "", "definitions", "export", "--vhost", "/", "--api", from).Want(t, exit.OK).Stdout
 	if strings.Contains(one, "vhost") || !strings.Contains(one, "orders") {
-		t.Errorf("the export of one vhost is %s, want orders and no vhost field", one)
+		t.Errorf("the export of one vhost is %s, want the queue \"orders\" and no vhost field", one)
 	}
 	clitest.Run(t, one, "definitions", "import", "-", "--vhost", "shop", "--api", to).Want(t, exit.OK, "made or changed 1 definition")
 	clitest.Run(t, `{"queues":[{"name":"orders","arguments":{"x-max-length":1}},{"name":"amq.x"}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).

@@ -14,14 +14,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// maxWatchedQueues is how many queues are fetched, starting with the fullest.
+// maxWatchedQueues is how many queues are fetched. The queues with the most messages come first.
 const maxWatchedQueues = 100
 
 // watchedStatus holds the data that status --watch shows.
 type watchedStatus struct {
 	*statusView
 	at         time.Time
-	queues     []httpapi.Queue // the fullest first
+	queues     []httpapi.Queue // sorted by number of messages, highest first
 	queueCount int
 }
 

@@ -42,7 +42,7 @@ func TestStatusExplainsBlockedChanges(t *testing.T) {
 		change(&v)
 		var out strings.Builder
 		if err := printCluster(&out, &v, nil, time.Now(), 0); err != nil || !strings.Contains(out.String(), "Waiting      "+want) {
-			t.Errorf("want %q, got %v: %s", want, err, out.String())
+			t.Errorf("want output that contains %q, got error %v and output: %s", want, err, out.String())
 		}
 	}
 }

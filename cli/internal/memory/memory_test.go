@@ -16,8 +16,8 @@ import (
 func TestTheGovernor(t *testing.T) {
 	const mib = 1 << 20
 	type sample struct {
-		periods         int    // number of identical samples; all but the last must return wait
-		allocated, held uint64 // in MiB; allocated is per sample
+		periods         int    // number of identical samples; the action "wait" is expected for all but the last
+		allocated, held uint64 // in MiB; the first number is the amount allocated per sample
 		want            action
 	}
 	for name, samples := range map[string][]sample{
@@ -39,7 +39,7 @@ func TestTheGovernor(t *testing.T) {
 						want = l.want
 					}
 					if got := g.observe(u, false); got != want {
-						t.Fatalf("step %d, sample %d of %d: action %d, want %d", i, n+1, l.periods, got, want)
+						t.Fatalf("step %d, sample %d of %d: observe returned action %d, want %d", i, n+1, l.periods, got, want)
 					}
 				}
 				if l.want == release { // The simulated release halves the memory, or leaves 10 MiB if at most 50 MiB were held.
@@ -116,7 +116,7 @@ func TestAStarvedProgramIsNotQuiet(t *testing.T) {
 	var g governor
 	for range 2 * quietPeriods {
 		if got := g.observe(usage{held: 100 << 20}, true); got != wait {
-			t.Fatalf("observe returned the action %d, want the action wait", got)
+			t.Fatalf("observe returned action %d, want the action \"wait\"", got)
 		}
 	}
 }

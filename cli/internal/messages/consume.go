@@ -23,7 +23,7 @@ import (
 func settleFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "ack", Usage: "acknowledge printed messages, which removes them from the queue (the default)"},
-		&cli.BoolFlag{Name: "requeue", Usage: "only look: requeue all messages at the end"},
+		&cli.BoolFlag{Name: "requeue", Usage: "keep the messages: requeue all of them at the end"},
 		&cli.BoolFlag{Name: "no-ack", Usage: "let the broker forget messages as it sends them; faster, unsafe"},
 	}
 }
@@ -58,12 +58,12 @@ Examples:
    mirrormq consume blobs --count 1 --output raw > blob.bin`,
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for more until interrupted"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for more messages until interrupted"},
 			&cli.IntFlag{Name: "prefetch", Aliases: []string{"p"}, Value: 200, Usage: "at most `N` messages in flight; 0 means no limit"},
 			&cli.BoolFlag{Name: "exclusive", Usage: "be the queue's only consumer"},
 			&cli.DurationFlag{Name: "timeout", Usage: "give up after `TIME` without a message"},
 			&cli.StringSliceFlag{Name: "arg", Usage: "consumer argument `NAME=TEXT` or NAME:=JSON, repeatable"},
-			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "no summary"},
+			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print no summary"},
 		})...),
 		Action: consume,
 	}
@@ -99,7 +99,7 @@ func consume(c *cli.Context) error {
 	}
 	prefetch := c.Int("prefetch")
 	if prefetch < 0 || prefetch > 65535 {
-		return exit.Usagef("--prefetch %d: from 0 to 65535", prefetch)
+		return exit.Usagef("--prefetch %d: must be from 0 to 65535", prefetch)
 	}
 	if k.requeue, k.noAck, err = settleMode(c); err != nil {
 		return err
@@ -150,8 +150,8 @@ func isFile(w io.Writer) bool {
 // errLate is the cause of the cancellation when no message arrives within --timeout.
 var errLate = errors.New("no message in time")
 
-// run prints messages. It returns nil after Ctrl-C, after count messages, or when the queue is
-// empty.
+// run prints messages. It returns nil after Ctrl-C, after as many messages as --count asks for, or
+// when the queue is empty.
 func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, arguments client.Headers) error {
 	config := client.ConsumerConfig{
 		Name: "mirrormq-consume", Prefetch: prefetch, Exclusive: exclusive, NoAck: k.noAck, Arguments: arguments,
@@ -221,7 +221,7 @@ func acknowledge(d *client.Delivery) error {
 	return nil
 }
 
-// summary describes the run. Its duration excludes the wait after the last message.
+// summary describes the run. The reported duration excludes the wait after the last message.
 func (k *consumer) summary() string {
 	took := k.lastAt.Sub(k.started)
 	verb := "acknowledged"

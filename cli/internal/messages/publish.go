@@ -47,14 +47,14 @@ Examples:
 			&cli.StringFlag{Name: "message-id", Usage: "`ID` of the message"},
 			&cli.StringFlag{Name: "type", Usage: "`TYPE` of the message"},
 			&cli.StringFlag{Name: "app-id", Usage: "`ID` of the application"},
-			&cli.DurationFlag{Name: "expiration", Usage: "discard after `TIME` in a queue"},
+			&cli.DurationFlag{Name: "expiration", Usage: "discard a message after it has spent `TIME` in a queue"},
 			&cli.UintFlag{Name: "priority", Usage: "`N` from 0 to 255"},
 			&cli.BoolFlag{Name: "persistent", Value: true, Usage: "keep messages on disk (--persistent=false: mark them transient)"},
 			&cli.BoolFlag{Name: "mandatory", Value: true, Usage: "fail if no queue takes a message (--mandatory=false: drop it)"},
 			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "count the broker's confirms, and fail on a nack (--confirm=false: do neither)"},
 			&cli.IntFlag{Name: "window", Value: 200, Usage: "allow `N` unconfirmed messages at a time, up to 4000"},
 			&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "give up after `TIME` without a confirm; 0 waits forever"},
-			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "no progress, no summary"},
+			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print neither progress nor a summary"},
 			&cli.BoolFlag{Name: "json", Usage: "print the summary as JSON to standard output"},
 		),
 		Action: publish,
@@ -129,7 +129,7 @@ func newPublisher(c *cli.Context) (*publisher, []string, error) {
 		return nil, nil, exit.Usagef("--expiration %v: must not be negative", ttl)
 	}
 	if priority := c.Uint("priority"); priority > 255 {
-		return nil, nil, exit.Usagef("--priority %d: from 0 to 255", priority)
+		return nil, nil, exit.Usagef("--priority %d: must be from 0 to 255", priority)
 	}
 	headers, err := parseTable("header", c.StringSlice("header"))
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// maxConfig bounds a configuration file, in bytes.
+// maxConfig is the maximum size of a configuration file, in bytes.
 const maxConfig = 1 << 20
 
 // configFile is the file given with --config. The zero value means no file.
@@ -141,7 +141,7 @@ func plainYAML(text []byte) []byte {
 	return loneDash.ReplaceAll(text, []byte(`$1"-"$2`))
 }
 
-// configKeys returns the flags that a file may set: all except config, check and help.
+// configKeys returns the flags that a file may set: all except --config, --check and --help.
 func configKeys(c *cli.Context) []string {
 	var names []string
 	for _, f := range c.Command.Flags {

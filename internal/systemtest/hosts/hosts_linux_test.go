@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	play   = flag.Bool("play", false, "run the tests; without it they are skipped")
+	play   = flag.Bool("play", false, "run the tests; without this flag they are skipped")
 	long   = flag.Bool("long", false, "make each fault last longer, and run the slow tests")
 	binary = flag.String("binary", "", "use this broker binary instead of building one")
 	watch  = flag.Bool("watch", false, "log the timeline's events as they happen")
@@ -60,14 +60,14 @@ func runEnclosed() int {
 	return enclose("-binary=" + built)
 }
 
-// bed is a test bed: a cluster on separate hosts, with clients on each.
+// bed is a test bed: a cluster on separate hosts, with clients on each host.
 type bed struct {
 	t       *testing.T
 	network *Network
 	cluster *testcluster.Cluster
 	// Each load (a set of clients) has its own queue. The queues are named "of b1", "of b2" and so on.
 	loads []*testcluster.Load
-	// restarted means that clients lost their connections, so redeliveries are expected.
+	// restarted is true if clients have lost their connections, so redeliveries are expected.
 	restarted bool
 }
 
@@ -76,7 +76,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	t.Helper()
 	switch lacks := missing(); {
 	case !*play:
-		t.Skip("skipped: run by make hosts")
+		t.Skip(`skipped: use "make hosts" to run this test`)
 	case lacks != "":
 		systemtest.Impossible(t, "creating separate hosts needs "+lacks)
 	}
@@ -93,8 +93,8 @@ func newBed(t *testing.T, hosts int) *bed {
 	return b
 }
 
-// A network namespace outlives the deletion of its name while anything still refers to the namespace,
-// such as a closing socket.
+// After the name of a network namespace is deleted, the namespace still exists as long as anything
+// refers to it, for example a socket that is closing.
 func TestHostsCanBeRecreatedImmediately(t *testing.T) {
 	first := newBed(t, 2)
 	held, err := os.Open("/run/netns/h2")
@@ -138,8 +138,8 @@ func (b *bed) start(config testcluster.Config) {
 	b.spread()
 }
 
-// spread makes each broker the leader of the queue that is named after it, if all brokers have a copy.
-// If two queues share a group, the second queue's broker leads both.
+// spread makes each broker the leader of the queue that is named after that broker, provided that
+// all brokers have a copy. If two queues share a group, the second queue's broker leads both queues.
 func (b *bed) spread() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
@@ -180,8 +180,8 @@ func (b *bed) must(err error) {
 	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
 
-// during calls the function "do" to change the network. It fails the test if any client
-// stalls within the given time afterwards.
+// during calls the given function to change the network. It fails the test if any client stalls
+// within the given time after the change.
 func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	b.t.Helper()
 	for _, l := range b.loads {
@@ -221,7 +221,7 @@ func (b *bed) judge() {
 	b.must(errors.Join(drained...))
 }
 
-// times returns the full duration if -long is set, and otherwise the short one.
+// times returns the second duration if -long is set, and otherwise the first.
 func times(short, full time.Duration) time.Duration {
 	if *long {
 		return full
@@ -232,10 +232,10 @@ func times(short, full time.Duration) time.Duration {
 const (
 	// copies is the number of copies of each queue.
 	copies = 3
-	// stands is how long clients may stall. Brokers need under a second to distinguish a
-	// silent link from a slow one; the remaining time allows for a loaded machine.
+	// stands is the longest time that clients may stall. Brokers need under a second to distinguish a
+	// silent link from a slow one; the remaining time is a margin for a loaded machine.
 	stands = 2500 * time.Millisecond
-	// meets is how long new brokers may take to connect to one another. Until then they
+	// meets is the longest time that new brokers may take to connect to one another. Until then they
 	// can't distinguish a cut link from one that is not up yet.
 	meets = 2500 * time.Millisecond
 )
@@ -298,6 +298,6 @@ func (b *bed) changesOfLeaders() int {
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {
-		t.Skip("skipped: runs with -long (make hosts)")
+		t.Skip(`skipped: this test runs only with -long, for example in "make hosts"`)
 	}
 }

@@ -25,9 +25,9 @@ const poll = 5 * time.Millisecond
 // Broker is one broker of a cluster: its addresses, its files and, while it runs, its process.
 type Broker struct {
 	Name string
-	// AMQP, HTTP and Backbone are its addresses, which stay the same across restarts.
+	// AMQP, HTTP and Backbone are the broker's addresses, which stay the same across restarts.
 	AMQP, HTTP, Backbone string
-	// Data is its data directory. Output is the file that collects its output.
+	// Data is the broker's data directory. Output is the file that collects the broker's output.
 	Data, Output string
 
 	index    int
@@ -36,7 +36,7 @@ type Broker struct {
 	user     string
 	password string
 	timeline *Timeline
-	// This callback is called if the process exits unexpectedly.
+	// unexpected is a callback that runs if the process exits unexpectedly.
 	unexpected func(*Broker, error)
 
 	mu struct {
@@ -63,7 +63,7 @@ func (b *Broker) URL() string { return "amqp://" + b.user + ":" + b.password + "
 // Upgrade sets the binary for the next Launch.
 func (b *Broker) Upgrade(binary string) { b.binary = binary }
 
-// Launch starts the process and does not wait until it serves.
+// Launch starts the process. It does not wait until the broker serves clients.
 func (b *Broker) Launch() error {
 	output, err := os.OpenFile(b.Output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -112,7 +112,7 @@ func (b *Broker) alive() *process {
 	return nil
 }
 
-// The answers method reports whether the process is running and is not paused.
+// answers reports whether the process is running and is not paused.
 func (b *Broker) answers() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -206,15 +206,15 @@ func (b *Broker) pause(paused bool) error {
 	return p.command.Process.Signal(resumeSignal)
 }
 
-// get sends a GET to the broker's HTTP API. If the callback is not nil, get passes the response body
-// to the callback.
+// get sends a GET request to the broker's HTTP API. If the callback is not nil, it is called with the
+// response body.
 func (b *Broker) get(ctx context.Context, path string, into func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return b.ask(ctx, http.MethodGet, path, nil, into)
 }
 
-// post sends body as JSON to the broker's HTTP API.
+// post sends the given value as JSON to the broker's HTTP API.
 func (b *Broker) post(ctx context.Context, path string, body any) error {
 	encoded, err := json.Marshal(body)
 	if err != nil {
@@ -263,8 +263,8 @@ func (b *Broker) Tail(n int64) string {
 	return string(text)
 }
 
-// Build builds the broker's binary in dir, with the race detector if the caller was built with it.
-// root is the repository's root.
+// Build builds the broker's binary in dir, from the repository at the given root. It enables the race
+// detector if the calling program was built with the race detector.
 func Build(ctx context.Context, root, dir string) (string, error) {
 	binary := filepath.Join(dir, "mirrormq")
 	args := []string{"build", "-o", binary}
