@@ -66,8 +66,8 @@ type Config struct {
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string
 	// Fsync sets when a write counts as durable: "always" (default), "interval" or "never". On power
-	// loss, "interval" loses up to FsyncInterval of writes, and "never" loses all that the operating
-	// system had not flushed.
+	// loss, "interval" loses at most the writes of the last FsyncInterval, and "never" loses all writes
+	// that the operating system had not flushed.
 	Fsync         string
 	FsyncInterval time.Duration
 	// AckQuorum is the default ack quorum of queues: leader, majority, all, or a number up to Copies.
@@ -100,11 +100,11 @@ type Config struct {
 	// the process's limit on open files allow.
 	MaxConnections int
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
-	// nacked. Time spent waiting for a leader counts only while earlier publishes make no progress.
-	// Default 30 s.
+	// nacked. The wait for a leader counts towards this timeout only while earlier publishes make no
+	// progress. Default 30 s.
 	PublishTimeout time.Duration
-	// CommitDelay is how long a publish may wait, counted from the previous batch, so that more
-	// publishes share its write and fsync. Default 0: no delay.
+	// CommitDelay is how long the broker may delay a batch, so that more publishes share one write and
+	// fsync. The delay is measured from the previous batch. Default 0: no delay.
 	CommitDelay time.Duration
 	// Cluster maps the name of every broker, including this one, to its backbone address. It is empty
 	// for a standalone broker.
@@ -112,15 +112,15 @@ type Config struct {
 	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
 	// that cluster, and reconnects to it on later starts. Cluster must be empty if Join is set.
 	Join []string
-	// Backbone is the address to listen on for the other brokers. Default: this broker's address in
-	// Cluster, or 0.0.0.0:6222 with Join.
+	// Backbone is the address on which this broker listens for the other brokers. Default: this
+	// broker's address in Cluster, or 0.0.0.0:6222 if Join is set.
 	Backbone string
 	// ClusterSecret is shared by the brokers. A broker without it can't connect.
 	ClusterSecret string
 	// ClusterTLSCert, ClusterTLSKey and ClusterTLSCA are PEM files for TLS between brokers. Each
-	// broker presents a certificate for its host in Cluster, signed by the CA. With NATS, the files
-	// secure the connection to the NATS servers. In that case, set only the CA, only the certificate
-	// and key, or all three.
+	// broker presents a certificate that the CA signed for the host that Cluster lists for the broker.
+	// If NATS is set, the files secure the connection to the NATS servers. In that case, three
+	// combinations are valid: the CA alone, the certificate and key alone, or all three files.
 	ClusterTLSCert, ClusterTLSKey, ClusterTLSCA string
 	// NATS is the URL of an external NATS cluster to be used as the backbone.
 	NATS string
@@ -128,14 +128,14 @@ type Config struct {
 	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
 	// LoadDefinitions is a definitions file in RabbitMQ's export format. It is applied before clients
-	// are served, unless the cluster's most recently applied file had the same content. Default: none.
+	// are served, unless it has the same content as the last file that the cluster applied. Default: none.
 	LoadDefinitions string
 	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
-	// Clock is the wall clock. After a restart, the broker uses it to measure how long no broker ran,
-	// because that time counts towards the expiry of messages and producers. While the broker runs, it
-	// uses elapsed time instead. Default: time.Now.
+	// Clock is the wall clock. After a restart, the broker uses it to measure the downtime, during which
+	// no broker ran. The downtime counts towards the expiry of messages and producers. While the broker
+	// runs, it measures elapsed time instead. Default: time.Now.
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
@@ -214,9 +214,9 @@ func (c Config) readDefinitions() (f definitions.StartupConfig, _ error) {
 	return f, nil
 }
 
-// withOpened adjusts the configuration of a broker that started standalone and was later opened
-// (`cluster open`), so that other brokers can join it. Such a broker restarts as if it had joined
-// its own cluster.
+// withOpened adjusts the configuration of a broker that started standalone and was later opened to
+// other brokers with the command `cluster open`. Such a broker restarts as if it had joined its own
+// cluster.
 func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil
@@ -250,7 +250,7 @@ func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	return peers, nil
 }
 
-// mustJoin reports whether the broker has yet to join its cluster. REQUIRES: c.Cluster holds the
+// mustJoin reports whether the broker still needs to join its cluster. REQUIRES: c.Cluster holds the
 // result of c.peers.
 func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 }
 

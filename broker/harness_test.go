@@ -58,7 +58,7 @@ func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config
 
 type groupID = entry.GroupID
 
-// wrapGroups makes connections use wrap's result in place of each group.
+// wrapGroups passes each group through the given function, and makes connections use the result.
 func wrapGroups(wrap func(groupID, amqpserver.Group) amqpserver.Group) func(*amqpserver.Config) {
 	return func(c *amqpserver.Config) {
 		group := c.Group
@@ -71,7 +71,7 @@ func wrapGroups(wrap func(groupID, amqpserver.Group) amqpserver.Group) func(*amq
 	}
 }
 
-// stuckGroup takes submissions and never answers.
+// stuckGroup accepts submissions and never answers.
 type stuckGroup struct{ bytes atomic.Int64 }
 
 // stuckOver is a group whose submissions get stuck.

@@ -66,7 +66,7 @@ func TestArgumentSizeLimitAppliesOnlyToNewObjects(t *testing.T) {
 	}
 }
 
-// stopping is a writer for a backup. Once it holds more than 1 MiB, it calls interrupt, which stops a
+// stopping is a writer for a backup. Once it holds more than 1 MiB, it calls a function that stops a
 // broker.
 type stopping struct {
 	bytes.Buffer
@@ -81,7 +81,8 @@ func (w *stopping) Write(b []byte) (int, error) {
 	return w.Buffer.Write(b)
 }
 
-// A backup fails if it reads from another broker and that broker stops. The error names the broker.
+// A backup fails if it reads from another broker and that broker stops. The error names the stopped
+// broker.
 func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 1, 1 })
@@ -160,7 +161,8 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	bt.Request(t, at, bt.Guest, "GET", "queues/new/q7", "", 200)
 }
 
-// A cut-off broker can stop even though the messages that it is moving can't be confirmed.
+// A broker that is cut off from the cluster can stop, even though the messages that it is moving
+// can't be confirmed.
 func TestCutOffBrokerStopsWhileMovingMessages(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
@@ -217,7 +219,7 @@ func TestCountNowSplitsLargeRequests(t *testing.T) {
 		t.Fatalf("got %d counts, want %d (error: %v)", len(counts), len(ids), err)
 	}
 	if counts, err = b.Gateways().Get(1).CountNow(t.Context(), nil); err != nil || len(counts) != 0 {
-		t.Errorf("counting no queues returned %v, %v; want nothing", counts, err)
+		t.Errorf("CountNow with no queues returned %v, %v; want no counts and no error", counts, err)
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simModel is a simple reference model of the queues. It applies each committed entry when the
-// first broker applies it, and records the answers that clients got.
+// simModel is a simple reference model of the queues. The model applies each committed entry as
+// soon as any broker has applied that entry. It also records the answers that clients got.
 type simModel struct {
 	s        *simulation
 	groups   map[entry.GroupID]*simModelGroup
@@ -54,7 +54,7 @@ type simQueue struct {
 	active   *simActive        // the single active consumer that got the last message
 	live     int
 	messages map[entry.MessageID]*simMessage
-	order    map[string]uint64 // the last number seen, by publisher
+	order    map[string]uint64 // for each publisher, the number of its last enqueued message
 	moved    *simMove          // set if the queue came from another group
 }
 
@@ -69,9 +69,9 @@ type simMessage struct {
 	settledAt time.Duration
 	seen      bool // a client has received the message
 	acked     bool // a client has acked the message
-	// deadLettered is true once the log obliges every leader to dead-letter the message.
+	// deadLettered is true once the log has an op that requires the message to be dead-lettered.
 	deadLettered bool
-	// carried is true if the message was transferred to the queue's next group.
+	// carried is true if a relocation transferred the message to the queue's new group.
 	carried bool
 	time    int64 // time of the batch that enqueued it
 	given   int   // number of deliveries
@@ -79,8 +79,8 @@ type simMessage struct {
 	term    uint64
 	first   time.Duration // time of the first delivery
 	holds   []simHold
-	// late is true if a client settled or requeued the message after its broker was dropped. By then
-	// another client may already have received the message.
+	// late is true if a client settled or requeued the message after the leader had dropped the
+	// client's broker. By then another client may already have received the message.
 	late bool
 }
 
@@ -233,7 +233,7 @@ func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 		return
 	}
 	if last := q.order[publisher]; n <= last && !m.unordered(publisher) {
-		m.s.fatalf("%s is enqueued in queue %d after number %d, want publish order", content, id, last)
+		m.s.fatalf("%s is enqueued in queue %d after message %d of the same publisher, want publish order", content, id, last)
 	}
 	q.order[publisher] = n
 	m.enqueued[content]++
@@ -260,8 +260,8 @@ func (m *simModel) settle(q *simQueue, id entry.MessageID) {
 }
 
 // given is called when a broker receives a delivery from the leader of a term. A deposed leader
-// must not deliver. But its earlier deliveries may arrive late if the receiving broker was paused
-// for so short a time that it did not notice the pause.
+// must not deliver. But deliveries that it sent earlier may arrive late if the receiving broker was
+// paused, and the pause was too short for that broker to notice.
 func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, term uint64) {
 	g := m.groups[by]
 	since := g.since
@@ -269,7 +269,7 @@ func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, ter
 		since = max(since, p.went)
 	}
 	if term < g.newest && m.s.now > since+simOnItsWay {
-		m.s.fatalf("%s is given %d/%d in term %d, although term %d has had a leader since %v", p.of.name, d.Queue, d.Message, term, g.newest, g.since)
+		m.s.fatalf("%s receives message %d/%d from the leader of term %d, although term %d has had a leader since %v", p.of.name, d.Queue, d.Message, term, g.newest, g.since)
 	}
 }
 
@@ -293,14 +293,14 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 		if h.by.closed || excused {
 			continue
 		}
-		s.fatalf("%s gets %d/%d %s (redelivered %v) in term %d, although %s has held the message since %v, term %d",
+		s.fatalf("%s gets message %d/%d, %s, (redelivered: %v) in term %d, although %s has held the message since %v, in term %d",
 			ch, d.Queue, d.Message, message.content, d.Redelivered, term, h.by, h.at, h.term)
 	}
 	if n := len(message.holds); n > 0 && message.holds[n-1].by == ch && !ch.closed {
 		s.fatalf("%s gets %d/%d %s in term %d, although the same channel has held the message since %v", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
 	}
-	// A paused broker may still deliver a message that expired meanwhile. A new leader may deliver a
-	// message that its predecessor dead-lettered.
+	// A paused broker may still deliver a message that expired during the pause. A new leader may
+	// deliver a message that the previous leader dead-lettered.
 	crossed := !message.acked && s.now <= message.settledAt+simOnItsWay
 	if message.settled && !excused && !message.late && !crossed && (message.acked || !ch.disturbed(s.now-simExcuse)) {
 		s.fatalf("%s gets %d/%d %s, although the message is already settled", ch, d.Queue, d.Message, message.content)
@@ -349,7 +349,7 @@ func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery
 	n, _ := strconv.ParseUint(number, 10, 64)
 	key := fmt.Sprint(ch.first[d.Consumer], d.Queue, publisher, d.Message>>54)
 	if last := ch.order[key]; n < last && d.Consumer != 0 {
-		m.s.fatalf("%s gets %s of queue %d after number %d, want publish order", ch, message.content, d.Queue, last)
+		m.s.fatalf("%s gets %s from queue %d after message %d of the same publisher, want publish order", ch, message.content, d.Queue, last)
 	}
 	ch.order[key] = n
 }
@@ -368,8 +368,8 @@ func (a *simActive) gone() bool {
 	})
 }
 
-// reaches reports whether a group's leader can reach a process. If it cannot, the leader may
-// deliver that process's unacked messages to other consumers.
+// reaches reports whether a group's leader can reach a process. If a process is unreachable, the
+// leader may deliver that process's unacked messages to other consumers.
 func (s *simulation) reaches(g entry.GroupID, p *simProcess) bool {
 	leader := s.leader(g)
 	return leader == nil || leader == p.of || leader.process.up[p.of.name]

@@ -15,10 +15,12 @@
 //
 // A [Client] holds one connection for consumers and declarations. When its first producer is
 // created, it opens a second connection for publishing. The connections are separate because a broker
-// slows publishers down by not reading their socket, and that must not delay acknowledgements. When a
-// connection breaks, the client connects to another broker, either from its own list or from the list
-// that the cluster has advertised. The client then repeats its declarations. Producers and consumers
-// notice only a pause. [Client.Watch] and the logger report these events.
+// slows publishers down by not reading their socket, which must not delay a consumer's
+// acknowledgements.
+//
+// When a connection breaks, the client connects to another broker, either from its own list or from
+// the list that the cluster has advertised. The client then repeats its declarations. Producers and
+// consumers notice only a pause. [Client.Watch] and the logger report these events.
 //
 // After a reconnect, a [Producer] republishes its unconfirmed messages in order. Each message
 // carries the producer's name and a sequence number (the headers x-producer and x-producer-sequence).

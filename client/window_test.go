@@ -114,7 +114,7 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 		acks    []uint64
 		through uint64
 		rest    []uint64
-		after   uint64 // the expected value of the field "low" after the call
+		after   uint64 // the expected value of settlements.low after the call
 	}{
 		{"no acks", 0, nil, nil, 0, nil, 0},
 		{"consecutive tags", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
@@ -131,7 +131,7 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 	}
 }
 
-// While a handler hangs, the set of settled tags needs only one range per unsettled tag.
+// If a handler hangs, its tag stays unsettled. The set of settled tags then needs only one more range.
 func TestTagRangesAgreeWithSet(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -168,7 +168,7 @@ func TestTagRangesAgreeWithSet(t *testing.T) {
 			}
 		}
 		if low != 100 || len(r) != 0 {
-			t.Fatalf("the tags up to %d were cut and the runs %v remain, want 100 and no runs", low, r)
+			t.Fatalf("cut removed the tags up to %d and left the runs %v, want all 100 tags removed and no runs", low, r)
 		}
 	}
 }

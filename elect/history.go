@@ -2,8 +2,8 @@ package elect
 
 import "slices"
 
-// History keeps the newest promotions, up to a limit. It is not safe for concurrent
-// use.
+// History keeps the newest promotions (changes of leader), up to a limit. It is not safe for
+// concurrent use.
 type History struct {
 	kept  []Promotion // oldest first
 	bound int

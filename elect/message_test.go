@@ -61,7 +61,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 func TestAPositionMessageIsSmall(t *testing.T) {
 	m := Message{Kind: LeaderMissing, Group: 200, Term: 30, Round: 31, Last: entry.Position{Term: 30, Index: 1 << 30}}
 	if n := len(AppendMessage(nil, m)); n > 20 {
-		t.Errorf("a position takes %d bytes, want at most 20", n)
+		t.Errorf("a message with a log position takes %d bytes, want at most 20", n)
 	}
 }
 

@@ -2,14 +2,14 @@ package log
 
 import "time"
 
-// The writer reuses its buffers for every batch, and under load they grow to several MiB. It
-// releases them to the system once it has written less than idleBytes within idleTime.
+// The writer reuses its buffers for every batch, and under load they grow to several MiB. The writer
+// releases the buffers to the system once it has written less than idleBytes within idleTime.
 const (
 	idleTime  = 2 * time.Second
 	idleBytes = 1 << 20
 )
 
-// idleDetector detects that the buffers are too large for the write rate. The writer owns it.
+// idleDetector detects that the buffers are too large for the write rate. Only the writer uses it.
 type idleDetector struct {
 	due         <-chan time.Time // fires at the next check; nil while the buffers are small
 	buffered    int              // bytes written since the buffers were last released

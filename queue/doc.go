@@ -16,12 +16,14 @@
 //
 // # Which consumer gets the next message
 //
-//  1. The ready message with the lowest id is next. Its priority is part of its id.
-//  2. It goes to the consumer with the highest priority; among equals, round-robin.
-//  3. A consumer is skipped while its own or its channel's prefetch is used up, while too
-//     many of its deliveries are unwritten, while it is suspended or paused, and while
-//     another consumer is the queue's single active consumer.
-//  4. A message above the delivery high-water mark waits until a higher mark is applied.
+//  1. The ready message with the lowest id is next. A message's priority is part of its id.
+//  2. The message goes to the consumer with the highest priority. Consumers of equal priority
+//     take turns.
+//  3. A consumer is skipped while its own or its channel's prefetch is used up, while too many
+//     of its deliveries wait to be written to the client, while it is suspended or paused, and
+//     while another consumer is the queue's single active consumer.
+//  4. The delivery high-water mark is the highest id that a queue may deliver. A message with a
+//     higher id waits until an op has raised the mark.
 //
 // # Index of the code
 //
@@ -43,7 +45,7 @@
 //	a new leader learns the unacked messages        dispatcher.go: Dispatcher.RestoreUnacked
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a backup is read, and restored                  backlog.go, restored.go
-//	a death is numbered, and inherited              death.go
+//	a message dies, or a new leader finds it dead   death.go
 //	a repeated dead letter is recognized            dead_letter.go: Machine.receive
 //	a queue is relocated from another group         arrival.go
 //
@@ -73,35 +75,36 @@
 //	queues, their settings and messages          consumers, their limits and priorities
 //	how often each message was requeued          which channel has which delivered message
 //	which messages are dropped or dead           which messages are settling or requeuing
-//	which gateways' sessions are recipients      which messages are expired or over the limit
+//	which sessions may hold deliveries           which messages are expired or over the limit
 //	delivery high-water marks
 //
-// So a new leader starts with all messages ready, until the gateways report which messages their
+// So a new leader treats all messages as ready until the gateways report which messages their
 // channels hold (RestoreUnacked).
 //
-// No leader delivers a dropped message (Drop). Such a message only waits for its dead letter to be
-// published. A message that a full queue refuses with reject-publish-dlx is enqueued in that state.
+// No leader delivers a message that the op Drop has marked as dropped. Such a message only waits for
+// its dead letter to be published. If a full queue with reject-publish-dlx refuses a message, the
+// message is enqueued already marked as dropped.
 //
 // # Redelivery
 //
 // A delivery must be marked as redelivered if a client may have seen the message before. The rules:
 //
-//  1. A message that was requeued is redelivered. Its delivery count says so.
+//  1. A requeued message is marked as redelivered, because its delivery count is above zero.
 //  2. Before a message leaves the leader, the log records two things. First, the queue's delivery
 //     high-water mark is at least the message's id (Reserve). Second, the session of the consumer's
 //     gateway is a recipient (AddRecipient), which means that it may hold deliveries. The mark is
 //     raised in advance, so that deliveries rarely wait for the log.
-//  3. A session stops being a recipient (RemoveRecipient) when all its messages are settled or
-//     requeued.
+//  3. A session stops being a recipient (RemoveRecipient) when all messages that were delivered to
+//     it are settled or requeued.
 //  4. Each recipient reports its unacked messages to a new leader. If all answer, the leader
 //     knows exactly which messages clients may have seen.
 //  5. If a recipient doesn't answer, all messages up to the high-water marks are marked as
-//     redelivered (MarkRedelivered). That includes undelivered messages, but none that
-//     are enqueued later. Delivery counts don't change.
-//  6. If all recipients answered, a message that no channel holds may still precede a message
-//     that was delivered. In that case the earlier message was lost between the old leader and one
-//     of several consumers. It is marked as redelivered, since its next consumer may have seen
-//     later messages: see Recovered.
+//     redelivered (MarkRedelivered). That includes messages that were never delivered, but not
+//     messages that are enqueued later. Delivery counts don't change.
+//  6. Even if all recipients answered, the leader may find a message that no channel holds,
+//     although a later message was delivered. The earlier message was then lost on its way from the
+//     old leader to one of several consumers. It is marked as redelivered, because its next
+//     consumer may already have seen later messages: see Recovered.
 //
 // # Batch: the payload of one log entry
 //
@@ -127,11 +130,11 @@
 //	Prioritized          16 | priority(1) | an op 1 or 9; comes after ProducerSequence
 //	Drop                 17 | queue(8) | ranges
 //	DeleteEmpty          18 | queue(8) | ranges (not ready)
-//	UserProducerSequence 19 | producer | user size(v) | user | as ProducerSequence from sequence on
+//	UserProducerSequence 19 | producer | user size(v) | user | sequence(v) | an op 1, 9 or 16
 //	Restored             20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
-//	Adopt                21 | queue(8) | settings size(v) | settings | size(v) | arrival | redeliver to(v), of each rank |
-//	                          received, if it has any
-//	Relocated            22 | former id(v) | as Restored from deliveries on
+//	Adopt                21 | queue(8) | settings size(v) | settings | size(v) | arrival |
+//	                          redelivery mark(v) for each rank | received (omitted if it is empty)
+//	Relocated            22 | former id(v) | the fields of Restored
 //	Arrived              23 | queue(8)
 //	Abandon              24 | queue(8) | number(8)
 //	Configure            25 | queue(8) | settings size(v) | settings
@@ -153,45 +156,51 @@
 //
 // # Producers
 //
-// A submission is applied once, identified by its session and sequence, so a broker's gateway
-// may send it to one leader after another. A client that loses its broker has no such protection:
-// it publishes again through another broker, in another session, and the first copy may
-// still arrive. So a client may name itself as a producer and number its publishes. Each
-// group remembers which of the last 8192 numbers of a producer it has enqueued:
+// A session and a sequence number identify a submission, and the submission is applied only once. So
+// a broker's gateway may resend it to each new leader. A client that loses its broker has no such
+// protection: it publishes again through another broker, in another session, and the first copy may
+// still arrive. So a client may give itself a producer name and number its publishes. For the last
+// 8192 numbers of each producer (its window), each group remembers which ones it has enqueued:
 //
-//   - A number that was enqueued before is confirmed and not enqueued again.
-//   - A number below those 8192 is refused: it is unknown whether it was enqueued.
-//   - A publish that no queue took, because its queues are gone, is not remembered.
+//   - A publish whose number was enqueued before is confirmed and not enqueued again.
+//   - A publish whose number is below the window is refused, because the group no longer knows
+//     whether that number was enqueued.
+//   - If all target queues of a publish are gone, its number is not remembered.
 //
-// A producer is identified by vhost, user and name, so another user can't use up its numbers.
-// Version 0.1.0 did not record the user (it wrote op 10 instead of op 19). The numbers that it recorded
-// stay under the key of vhost and name for a day after the upgrade. Lookups check that key too, so a
-// publish that is retried after the upgrade is recognized. A duplicate is still possible in one
-// case: the retry (with a user) is enqueued, and the first copy (without a user) arrives after it.
+// A producer is identified by vhost, user and name, so one user can't use up another user's numbers.
+// Version 0.1.0 did not record the user (it wrote op 10 instead of op 19). For a day after the
+// upgrade, the numbers from that version are kept under a key of only vhost and name. Lookups check
+// that key too, so a publish that is retried after the upgrade is recognized. A duplicate is still
+// possible in one case: the retry (with a user) is enqueued, and the first copy (without a user)
+// arrives after the retry.
 //
-// Producers are forgotten after a day without a publish. Above 100,000 producers or 64 MiB, the
-// least recently active producers are forgotten.
+// A producer is forgotten after a day without a publish. If there are more than 100,000 producers, or
+// their records take more than 64 MiB, the least recently active producers are forgotten.
 //
 // # Dead letters
 //
-// A dead letter is enqueued in one group, and then the original message is settled in another, the
-// source group. If the source's leader is lost in between, the next leader publishes the dead letter
-// again. These rules ensure that the dead letter is still enqueued only once:
+// A message dies when it must be dead-lettered. Its dead letter is enqueued in one group, and then the
+// original message is settled in another, the source group. If the source group's leader is lost
+// between these steps, the next leader publishes the dead letter again. These rules ensure that the
+// dead letter is still enqueued only once:
 //
-//  1. The leader logs the death before it publishes anything (Die). That gives the message a
-//     stream and a sequence. Later leaders publish it with the same values, in the same order.
-//  2. Each target queue remembers which sequences of each stream it has received, and keeps that
-//     record when the queue is relocated to another group.
-//  3. Each dead letter says up to which sequence the source has settled its dead messages. That
-//     closes the gaps left by dead letters that went to other queues, so the record stays small.
+//  1. The leader logs the death (Die) before it publishes anything. The op gives the message a
+//     stream (a random id that each leader picks for each queue) and a sequence number in that
+//     stream. Later leaders publish the dead letters with the same values, in the same order.
+//  2. Each target queue records which sequence numbers of each stream it has received, as runs of
+//     consecutive numbers. The queue keeps that record when it is relocated to another group.
+//  3. Each dead letter says up to which sequence number the source has settled its dead messages.
+//     The target queue counts all those numbers as received. This closes the gaps that remain when
+//     dead letters go to other queues, so the record stays small.
 //
-// A stream is forgotten a day after its last death, or earlier if the group's streams have more than
-// maxStreamRuns runs of sequences. A dead letter that may belong to a forgotten stream is enqueued.
-// That letter and the messages before it are marked as redelivered.
+// A stream is forgotten a day after its last death, or earlier if the group's streams together have
+// more than maxStreamRuns runs. A dead letter that may belong to a forgotten stream is enqueued,
+// although it may be a duplicate. That dead letter and the messages before it are marked as
+// redelivered.
 //
-// The deduplication for producers is not reused here, because it would lose dead letters in three
-// ways. It refuses a sequence below the window. It keeps one record for the whole group. And it lets
-// one full queue keep a message out of all the other queues.
+// Dead letters don't use the deduplication for producers, because that mechanism would lose them in
+// three ways. It refuses a sequence number below the window. It keeps one record for the whole group
+// instead of one for each queue. And one full queue can keep a message out of all the other queues.
 //
 // # Priorities
 //
@@ -200,8 +209,9 @@
 //
 //	id = rank << 54 | number
 //
-// So a requeued message goes back to its place in its priority. Each priority has its own
-// high-water mark and redelivery mark (Level).
+// So a requeued message goes back to its place among the messages of the same priority. Each priority
+// has its own high-water mark and its own redelivery mark, which is the id up to which messages are
+// marked as redelivered (see Level).
 //
 // # Queues of limited length
 //
@@ -211,17 +221,18 @@
 //   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
 //     fits. A later leader might have room for those messages and deliver them. So messages that
 //     will be dead-lettered are first marked as dropped in the log.
-//   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has
-//     one outcome, however often it is submitted. It counts the queue's messages minus the
-//     unacked ones, which the leader reports (ReportUnacked) before the publishes of a
-//     batch. If the queue has consumers, that count is up to two entries old. Without
-//     consumers it is exact.
+//   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has the
+//     same outcome each time it is submitted. The machine subtracts the unacked messages from the
+//     queue's messages. The leader reports the unacked messages (ReportUnacked) before the
+//     publishes of a batch. If the queue has consumers, the reported number is up to two log
+//     entries old. Without consumers the number is exact.
 //
 // Only a message's body counts towards a byte limit.
 //
-// The machine remembers each session's refused publishes (the last 1024 runs of ops), so that a
-// resubmission gets the same results. An older publish that may have hit a full queue is also reported
-// as refused. This is allowed because a refusal does not promise that the message is in no queue.
+// The machine remembers each session's refused publishes (the last 1024 runs of consecutive ops), so
+// that a resubmission gets the same results. If a resubmitted publish is older than that record and
+// may have hit a full queue, it is reported as refused, even if it was enqueued. This is allowed
+// because a refusal does not promise that the message is in no queue.
 //
 // # Checkpoint
 //
@@ -231,7 +242,7 @@
 //	             queues(v)   | queue… |
 //	             entry times(v) | { index - previous index(v) | batch's now(8) }… |
 //	             producers(v) | { producer | user size(v) | user | seen(8) | window }… | "END\n"
-//	queue      = id(8) | settings size(v) | settings | arrived(1) | arrival, if it has | level… |
+//	queue      = id(8) | settings size(v) | settings | arrived(1) | arrival (optional) | level… |
 //	             messages(v) | message… |
 //	             expirations(v) | { id - previous id(v) | when(8) }… |
 //	             body sizes(v) | { id - previous id(v) | body's size + 1(v) }… |
@@ -239,27 +250,28 @@
 //	             departed(1) | deaths(v) | { id - previous id(v) | death | cause(v) }… | received
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
-//	arrival    = number(8) | since(8) | all(1) | limit(v), of each rank, less rank << 54 |
-//	             former ids that came: runs(v) | { first(v) | last - first(v) }… |
+//	arrival    = number(8) | since(8) | all(1) | for each rank: limit(v), minus rank << 54 |
+//	             former ids that have arrived: runs(v) | { first(v) | last - first(v) }… |
 //	             former producers(v) | { size(v) | producer and user | window }…
-//	level      = last id(v) | high-water mark(v) | redeliver to(v), of each rank, less rank << 54
+//	level      = last id(v) | high-water mark(v) | redelivery mark(v), one level for each rank,
+//	             all ids minus rank << 54
 //	refusals   = floor(v) | runs(v) | { sequence(v) | first op(v) | last - first(v) }…
 //	message    = id - previous id(v) | index - previous index(v) |
 //	             offset(v) | size(v) | deliveries(v)
 //	window     = highest(v) | highest - first(v) | words(v) | word(8)…
 //
-// Sessions and queues ascend by id, so that equal states have equal bytes. Producers come
-// in the order of their last publishes. Entry times are kept for entries with messages
-// that expire by their queue's TTL; expirations are kept for messages with their own expiration. In a
-// queue with priorities, a message may lie in an earlier entry than the previous message,
-// so the difference of their indexes is signed (z).
+// Sessions and queues are sorted by id, so that equal states have equal bytes. Producers are sorted
+// by their last publishes. The time of a log entry is stored if the entry has messages that expire by
+// their queue's TTL. An expiration is stored for each message that has its own. In a queue with
+// priorities, a message may be in an earlier entry than the previous message, so the difference of
+// their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. These older versions are still read:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 8 are still in use:
 //
-//	6  without users of producers: written while no producer has a user
-//	7  without arrivals: written while no queue has come from another group
-//	8  without departed, deaths and received: written while no queue uses these fields
+//	6  has no users of producers; written as long as no producer has a user
+//	7  has no arrivals; written as long as no queue has come from another group
+//	8  has no fields "departed", "deaths" and "received"; written as long as no queue uses them
 //
-// The number of references to each entry is not stored but counted from the messages, so a checkpoint
-// can't contradict itself. The checkpoint has no checksum, because its file has one.
+// The checkpoint does not store how many messages refer to each entry. That number is counted from the
+// messages, so the two can't disagree. The checkpoint has no checksum, because its file has one.
 package queue

@@ -115,7 +115,7 @@ func (c *leanConn) flush() error {
 	return err
 }
 
-// call flushes the buffer and reads the broker's reply, which must be an M.
+// call flushes the buffer and reads the broker's reply, which must have type M.
 func call[M amqp.Method](c *leanConn) (M, error) {
 	if err := c.flush(); err != nil {
 		var none M
@@ -124,7 +124,7 @@ func call[M amqp.Method](c *leanConn) (M, error) {
 	return expect[M](c)
 }
 
-// expect reads the next method, which must be an M.
+// expect reads the next method, which must have type M.
 func expect[M amqp.Method](c *leanConn) (M, error) {
 	var none M
 	for {
@@ -212,7 +212,7 @@ func (c *leanConn) Close() error {
 	}
 	c.mu.Lock()
 	c.method(0, &amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess, ReplyText: "bye"})
-	// If the broker is gone the flush fails, but Failed has already reported that.
+	// If the broker is gone, the flush fails. The channel from Failed has already reported the loss.
 	_ = c.flush()
 	c.mu.Unlock()
 	_ = c.conn.SetReadDeadline(time.Now().Add(leanTimeout))

@@ -143,7 +143,7 @@ func exchangeMessages(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Chan
 		}
 		got := <-p.published
 		if want := asProperties(said); !reflect.DeepEqual(got.properties, want) || !bytes.Equal(got.body, said.Body) {
-			t.Errorf("publish: received %+v with %d bytes, sent %+v with %d", got.properties, len(got.body), want, len(said.Body))
+			t.Errorf("the peer received %+v with %d bytes, want the published %+v with %d bytes", got.properties, len(got.body), want, len(said.Body))
 		}
 		if got.mandatory != (key == "return") || got.exchange != "exchange" || got.key != key {
 			t.Errorf("the peer received the publish %+v, want key %q with the exchange and mandatory flag as sent", got, key)
@@ -159,7 +159,7 @@ func exchangeMessages(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Chan
 		case "return":
 			back := <-returns
 			if back.ReplyCode != 312 || back.ReplyText != "NO_ROUTE" || !bytes.Equal(back.Body, said.Body) || !reflect.DeepEqual(fromAMQP091(back.Headers), fromAMQP091(said.Headers)) {
-				t.Errorf("the return is %+v, want 312 NO_ROUTE with the published body and headers", back)
+				t.Errorf("the returned message is %+v, want 312 NO_ROUTE with the published body and headers", back)
 			}
 		case "get":
 			d, ok, err := channel.Get("q", true)
@@ -200,7 +200,7 @@ func compareMessage(t *testing.T, said amqp091.Publishing, got amqp091.Delivery)
 		MessageId: got.MessageId, Timestamp: got.Timestamp, Type: got.Type, UserId: got.UserId, AppId: got.AppId,
 	}
 	if a, b := asProperties(back), asProperties(said); !reflect.DeepEqual(a, b) || !bytes.Equal(got.Body, said.Body) {
-		t.Errorf("received %+v with %d bytes, sent %+v with %d", a, len(got.Body), b, len(said.Body))
+		t.Errorf("the client received %+v with %d bytes, want the published %+v with %d bytes", a, len(got.Body), b, len(said.Body))
 	}
 }
 

@@ -10,7 +10,7 @@ var mayUseUnsafe = map[string]string{
 	"log/syncdata_linux.go": "passes structs to io_submit(2), which golang.org/x/sys does not wrap",
 }
 
-// mayReflect lists, by name, the packages that may use more of reflect than DeepEqual, and why.
+// mayReflect lists the packages that may use package reflect for more than DeepEqual, and why.
 var mayReflect = map[string]string{
 	"admin":    "converts between AMQP tables and JSON",
 	"protobuf": "creates messages of the caller's type",

@@ -1,7 +1,7 @@
 // Package systemtest holds the tests that start whole brokers, most of them as processes, and
 // observe them from outside as clients do:
 //
-//	beside       requests that RabbitMQ answers in the same way  make rabbitmq
+//	beside       comparison of our replies with RabbitMQ's       make rabbitmq
 //	conformance  the integration tests of rabbitmq/amqp091-go    make conformance
 //	smoke        five client libraries of other languages        make smoke
 //	crashtest    one broker, killed under load                   make crash
@@ -11,7 +11,7 @@
 //	limits       overload of a broker that has little memory     make limits
 //	hosts        brokers in network namespaces of their own,     make hosts
 //	             with single links cut, or as pods
-//	upgrade      the data that released brokers wrote            make released
+//	upgrade      reading data that earlier releases wrote        make released
 //	install      the program and the SDK, as users get them
 //	installed    the .deb, from its installation to its purge    make installed
 //	recheck      the rules by which CI repeats a failed test

@@ -18,7 +18,7 @@ func TestPolicyIndexSkipsUnrelatedPatterns(t *testing.T) {
 	tried := 0
 	d.state.vhosts["/"].policies.index.candidates("team77.team77.q", func(*policy) { tried++ })
 	if tried != 1 {
-		t.Errorf("%d patterns are tried, want 1", tried)
+		t.Errorf("the index returned %d candidate patterns, want 1", tried)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 )
 
 // lackingRoutes returns routes that serve empty lists for RabbitMQ features that MirrorMQ lacks.
-// Tools request these lists when they show a vhost, and would conclude from a 404 that the vhost
-// is gone.
+// Tools request these lists when they show a vhost. If they got a 404, they would conclude that the
+// vhost is gone.
 func (s *Server) lackingRoutes() []route {
 	var routes []route
 	for _, list := range []struct {

@@ -19,13 +19,13 @@ type Authenticator interface {
 	// address. The user "guest" may connect only from loopback. Authenticate is called once per
 	// request, from many goroutines, and may block until ctx ends.
 	//
-	// The error's text is for the log, never for the client; a base.Logged error is already logged.
-	// The error wraps base.ErrLoginUnchecked if the password was not checked.
+	// The error's text is for the log, never for the client. An error that base.Logged has marked is
+	// already in the log. The error wraps base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// Admit returns nil if the user may connect from the given address.
 	Admit(user string, remote net.Addr) error
 	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, it
-	// generates one when create is true, and returns "" when create is false.
+	// generates one if the last argument is true, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64
@@ -54,10 +54,10 @@ type Source interface {
 	// means that the transfer did not finish in time.
 	Transfer(ctx context.Context, group uint32, to string) error
 	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
-	// returns once it has joined all groups. Errors are as for Transfer.
+	// returns once that member has joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
 	// The next five methods return once the change is committed. Errors are as for Transfer.
-	//   - Drain gives a broker's copies and leadership to other brokers, as far as they can take them.
+	//   - Drain gives a broker's copies and leadership to other brokers, as far as that is possible.
 	//   - Undrain gives the broker its share of copies and leadership again.
 	//   - Remove drains the broker and then removes it from the cluster permanently.
 	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
@@ -68,7 +68,8 @@ type Source interface {
 	Remove(ctx context.Context, broker string) error
 	Resize(ctx context.Context, copies, groups int) error
 	Place(ctx context.Context, group uint32, brokers []string) error
-	// RelocateQueue relocates a queue to another group, and returns once its clients use the new group.
+	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
+	// new group.
 	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
 	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o httpapi.Opening) error
@@ -158,17 +159,17 @@ type Rules interface {
 	// PutTopicPermission sets the keys that a user may publish and bind with. It returns ErrNotFound
 	// if there is no such user or vhost.
 	PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error)
-	// DeleteTopicPermission removes a user's topic permission for one exchange, or for all exchanges
-	// of the vhost if exchange is nil.
+	// DeleteTopicPermission removes a user's topic permission for one exchange. If the last argument
+	// is nil, it removes the user's topic permissions for all exchanges of the vhost.
 	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
 }
 
 // Importer is the part of a Source that imports definitions.
 type Importer interface {
-	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error says which object
-	// caused it. Existing users, permissions, policies, limits and parameters are overwritten; other
-	// existing objects are kept even if they differ. The last argument is the user who gets full
-	// permissions in new vhosts.
+	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
+	// that was not accepted. Existing users, permissions, policies, limits and parameters are
+	// overwritten; other existing objects are kept even if they differ from the file. The last argument
+	// is the user who gets full permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error)
 }
 
@@ -189,7 +190,7 @@ type Backups interface {
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
 	// Browse returns messages without delivering them. The last two arguments limit the number of
-	// messages and the bytes returned of each body. The user is "" for the local operator.
+	// messages and the number of bytes of each body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)

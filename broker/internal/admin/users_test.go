@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// exchange is an HTTP request and its expected response (not an AMQP exchange). The field "answer"
-// is a substring of the response's body, or "" for an empty body.
+// exchange is an HTTP request and its expected response (not an AMQP exchange). The last field is
+// a substring of the expected response body, or "" if the body must be empty.
 type exchange struct {
 	method, path, body string
 	code               int

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// maxControlBytes bounds the pending output for a client that publishes without reading its
-	// confirms and returns. Beyond this limit the broker stops reading from the client.
+	// maxControlBytes bounds the pending output for a client that publishes but does not read its
+	// confirms and returned messages. Beyond this limit the broker stops reading from the client.
 	maxControlBytes = 4 << 20
-	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. A cancel-ok is queued among
-	// the deliveries, but a consumer's credit does not bound it, so this limit has to.
+	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. Cancel-oks are queued among
+	// the deliveries, but a consumer's credit does not limit their number, so maxControlBytes must.
 	cancelOkBytes = 256
 	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
 	idleControl    = 512
@@ -80,9 +80,9 @@ func (out *outgoing) trim() {
 	}
 }
 
-// outbox is the ordered queue of a connection's output, which the writer drains. Its mutex also
-// guards the conditions that block the reader (backpressure.go), because the same events wake both
-// goroutines: a group confirms a submission, or the writer finishes a write.
+// outbox is the ordered queue of a connection's output, which the writer drains. The outbox's mutex
+// also guards the conditions that block the reader (backpressure.go), because the same events wake
+// the reader and the writer: a group confirms a submission, or the writer finishes a write.
 //
 // Control frames and cancel-oks are bounded in bytes: the broker stops reading from the client
 // that causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
@@ -91,7 +91,7 @@ type outbox struct {
 		sync.Mutex
 		next      outgoing
 		unwritten int    // bytes that the writer has taken and not written; see outgoing.uncredited
-		takes     uint64 // number of batches that outbox.take has returned; mu.writing is set while the last one is being written
+		takes     uint64 // number of batches that outbox.take has returned; mu.writing is set while the latest batch is being written
 		writing   bool
 		confirms  []*confirms // one for each channel that has confirms to send
 
@@ -107,7 +107,7 @@ type outbox struct {
 
 		recheckStale bool
 		client       clientState
-		closing      bool // connection.close was sent, or no late publishes remain: the reader must not wait
+		closing      bool // the reader must not wait: connection.close was sent, or the client has left and none of its publishes remain
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 	}
@@ -158,7 +158,7 @@ func (o *outbox) sendHeartbeat() {
 }
 
 // appended records the control frames that the caller has just appended, starting at the given
-// offset. It drops them if the outbox is dead or ending. REQUIRES: mu held.
+// offset. It drops the frames if mu.dead or mu.ending is set. REQUIRES: mu held.
 func (o *outbox) appended(before int) {
 	if o.mu.dead || o.mu.ending {
 		o.mu.next.control = o.mu.next.control[:before]
@@ -201,7 +201,7 @@ func (o *outbox) putDelivery(d delivery) {
 }
 
 // putConfirms schedules a channel's pending confirms. They are encoded only when the writer takes
-// them, so that one frame can cover as many as possible.
+// them, so that one frame can confirm as many publishes as possible.
 // REQUIRES: mu held.
 func (o *outbox) putConfirms(c *confirms) {
 	if !c.listed {

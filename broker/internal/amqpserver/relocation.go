@@ -16,9 +16,10 @@ import (
 )
 
 // A queue may be relocated while clients use it: see package relocation. Connections then:
-//   - hold back publishes to the queue while it is being relocated, that is, while its Home.Next
-//     is set (awaitRelocation);
-//   - report when all publishes routed earlier are submitted (Server.SettleRelocations);
+//   - hold back publishes to the queue while the queue is being relocated, that is, while the
+//     queue's Home.Next is set (awaitRelocation);
+//   - report when they have submitted all publishes that they routed before the relocation
+//     (Server.SettleRelocations);
 //   - reattach the queue's consumers to the new group (followQueues).
 //
 // Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
@@ -36,8 +37,8 @@ type relocations struct {
 	// adopted holds a value of the counter Metadata.Relocations. All publishes that were
 	// routed while the counter was lower have been submitted.
 	adopted atomic.Uint64
-	// The flag "idle" is set while no publish is buffered. The next publish is routed only after the
-	// flag is cleared. The field "committing" counts the transactions being submitted.
+	// idle is set while no publish is buffered. The next publish is routed only after this flag is
+	// cleared. The second field counts the transactions that are being submitted.
 	idle       atomic.Bool
 	committing atomic.Int64
 }
@@ -50,13 +51,13 @@ func (r *relocations) whileIdle(f func()) {
 }
 
 // isSettled reports whether the connection has submitted all publishes that it routed while
-// Metadata.Relocations was below count.
+// Metadata.Relocations was below the given value.
 func (r *relocations) isSettled(count uint64) bool {
 	return (r.idle.Load() || r.adopted.Load() >= count) && r.committing.Load() == 0
 }
 
-// idleSlot wraps the reader's slot to set relocations.idle. The reader releases the slot during
-// each socket read, and by then has submitted all earlier publishes.
+// idleSlot wraps the reader's slot (its permission to run) to set relocations.idle. The reader releases
+// the slot during each socket read. Before that read, it has submitted all earlier publishes.
 type idleSlot struct{ c *connection }
 
 // Begin implements amqp.Slot.
@@ -72,8 +73,8 @@ func (s idleSlot) End() {
 }
 
 // SettleRelocations waits until all connections have submitted the publishes that they routed while
-// Metadata.Relocations was below count, or until ctx ends. It also makes consumers follow the
-// relocated queues.
+// Metadata.Relocations was below the given value, or until ctx ends. It also reattaches the
+// consumers of the relocated queues to the new groups.
 func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
@@ -121,8 +122,8 @@ func (c *connection) followSoon() {
 	c.socket.SetReadDeadline(time.Now()) // Wake the reader.
 }
 
-// followQueues reattaches the consumers whose queues were relocated. It does nothing
-// and returns false unless followSoon has asked for it.
+// followQueues reattaches the consumers whose queues were relocated. Unless followSoon was called
+// first, it does nothing and returns false.
 func (c *connection) followQueues() bool {
 	if !c.outbox.follow.Swap(false) || c.state.Load() != connRunning {
 		return false
@@ -134,7 +135,7 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			// The queue was deleted while the consumer was between groups, so no group reports the deletion.
+			// The queue was deleted while the consumer was attached to neither group, so no group reports it.
 			c.consumerCancelled(s.id)
 		}
 	}
@@ -154,7 +155,7 @@ func (c *connection) hasToFollow(s *consumer) bool {
 	return c.currentRecord(q).Group != at
 }
 
-// currentRecord returns the current record of q, or q itself if the queue was deleted.
+// currentRecord returns the topology's current record of q, or q itself if the queue was deleted.
 func (c *connection) currentRecord(q *topology.Queue) *topology.Queue {
 	c.server.metadata.View(func(s *topology.State) {
 		if now := s.QueueByID(q.ID); now != nil {
@@ -183,7 +184,7 @@ func (c *connection) followQueue(s *consumer) {
 	}
 	spec := next.spec()
 	former := s.channelQueue.buffer.group
-	spec.Precedence = max(former.Precedence(s.id), 1) // Rank it ahead of new consumers.
+	spec.Precedence = max(former.Precedence(s.id), 1) // Rank the replacement ahead of new consumers.
 	attach := func(then func()) {
 		b.group.Attach(spec, &b.receiver, func(err error) {
 			if err != nil {
@@ -215,7 +216,8 @@ func (c *connection) forgetConsumer(s *consumer) {
 	delete(c.consumers, s.id)
 }
 
-// transferTag transfers the tag of s to next. It returns false if s was cancelled.
+// transferTag transfers the consumer's tag to its replacement. It returns false if the consumer was
+// cancelled.
 func (s *consumer) transferTag(next *consumer) bool {
 	ch, c := s.channel, s.channel.conn
 	c.outbox.mu.Lock()
@@ -235,9 +237,10 @@ func (s *consumer) spec() queue.Consumer {
 	}
 }
 
-// retarget handles a queue that was relocated between its lookup and the attach. err is the result
-// of the attach. If the attach succeeded, the consumer follows the queue later. If the attach
-// failed, retarget points the consumer at the new group and returns true, and the caller retries.
+// retarget handles a queue that was relocated after the consumer looked it up, but before the
+// consumer attached to it. The argument is the result of attaching. After a success, the consumer is
+// reattached to the new group later. After a failure, retarget points the consumer at the new group
+// and returns true, and the caller retries.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
 	q := c.currentRecord(s.queue)
@@ -344,8 +347,8 @@ func (tx *transaction) followQueues(c *connection) {
 }
 
 // redirect appends a publish to the transaction's part for each group that now has one of the
-// publish's queues. If the argument "relocated" is true, redirect handles only the queues that
-// changed group; if it is false, only the other queues. redirect reports whether one of the handled
+// publish's queues. If the last argument is true, redirect handles only the queues that changed
+// group. Otherwise it handles only the queues that did not. It reports whether one of the handled
 // queues is about to be relocated.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	to := make(map[*groupBuffer][]entry.QueueID)

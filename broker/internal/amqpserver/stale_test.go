@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// writerUnderTest is a connection's writer for which the test can simulate a process pause. It has
-// one consumer and one basic.get.
+// writerUnderTest is a connection's writer with one consumer and one basic.get. The test can
+// simulate a pause of the process.
 type writerUnderTest struct {
 	*writer
 	t       *testing.T
@@ -139,8 +139,8 @@ func (u *writerUnderTest) expectWritten(want string) {
 	}
 }
 
-// Regression test: cancel-ok overtook held-back deliveries, although no delivery may follow
-// cancel-ok.
+// Regression test: cancel-ok overtook deliveries that the writer held back after a process pause.
+// But no delivery may follow cancel-ok.
 func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
@@ -170,14 +170,14 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u.owner = gateway.Owned
 	u.expect("2 basic.cancel-ok") // The writer rechecks without a call of recheckStale.
 
-	// Without stale deliveries cancel-ok is sent at once.
+	// If no deliveries are held back, cancel-ok is sent at once.
 	u.cancel(u.a)
 	u.expect("basic.cancel-ok")
 }
 
 // A client may ack all deliveries (tag 0) while some are still in the writer's buffer. Regression
-// test: when the writer removed those deliveries from the buffer after a pause, their credit was
-// lost and the basic.get was not answered.
+// test: after a process pause, the writer removed those deliveries from the buffer. It did not
+// give their credit back, and did not answer the basic.get.
 func TestDeliveriesAckedBeforeTheyAreWrittenAreCredited(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)

@@ -30,10 +30,11 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	b.group.Submit(&s.Submission)
 }
 
-// submit submits a transaction's part for one group. It runs on a goroutine of tx.commit.
+// submit submits the part of a transaction that belongs to one group. It runs on a goroutine that
+// tx.commit starts.
 //
-// The callback is called once for each submission. It gets an error if no leader accepts the
-// submission in time. A part with acks does not time out: it is retried in full with the next
+// The callback is called once for each submission, with an error if no leader accepts the
+// submission in time. A part with acks does not time out: the whole part is retried with the next
 // leader. The reason is that the channel has already forgotten the acked messages. If the acks were
 // dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
@@ -85,8 +86,8 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 }
 
-// deadLetterBytes is the size that each rejected message counts for in the connection's limit on
-// pending dead letters, whatever its real size.
+// deadLetterBytes is the size that is assumed for every rejected message, whatever its real size.
+// It counts against the connection's limit on pending dead letters.
 const deadLetterBytes = 1 << 10
 
 // deadLetter hands rejected messages to the group's dead-letter worker. It blocks while too many of

@@ -39,11 +39,11 @@ type Reader struct {
 	index   uint64 // index of the log entry in r.payload; 0 for none
 	payload []byte
 	buffer  []byte // backs r.payload, if this reader read the entry from the log
-	// upcoming lists the deliveries that will be read next, and r.passed is the index of the next
+	// upcoming lists the deliveries that will be read next. r.passed is the index of the next
 	// delivery in that list.
 	upcoming gateway.UpcomingBodies
 	passed   int
-	// fetched holds the bodies from the last fetch, and fetchedOf is their group.
+	// fetched holds the bodies that were last fetched from another broker. r.fetchedOf is their group.
 	fetched   map[entry.Ref][]byte
 	fetchedOf entry.GroupID
 }
@@ -136,7 +136,7 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	return nil
 }
 
-// readEntry reads a message's entry from the log, or shares it with other readers.
+// readEntry reads a message's entry from the log, or takes it from a cache that the readers share.
 func (r *Reader) readEntry(group *queuegroup.Group, ref entry.Ref) (payload []byte, err error) {
 	if ref.Size <= maxSharedMessage {
 		if payload = r.source.shared.payload(group, ref.Index); payload != nil {

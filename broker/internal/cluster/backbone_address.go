@@ -10,11 +10,11 @@ import (
 // maxAnnounced is how many announced addresses are stored for each member.
 const maxAnnounced = 8
 
-// WithAddress returns the members with a new backbone address for the broker that has the given
-// raft id. It returns nil if nothing changes, and ErrNoMember for an unknown id.
+// WithAddress returns a copy of the member list in which the broker with the given raft id has a
+// new backbone address. It returns nil if nothing changes, and ErrNoMember for an unknown id.
 //
-// REQUIRES: format level 2. A leader that runs version 0.2.0 would overwrite the address with the
-// one from its own flags.
+// REQUIRES: format level 2. A leader that runs version 0.2.0 would overwrite the new address with
+// the address from that leader's own flags.
 func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
 	next := m.NextVersion()
 	b := next.OwnerOf(id)
@@ -29,7 +29,7 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 	return next, nil
 }
 
-// IsFounder reports whether the members stored in a data directory include a founder with that
+// IsFounder reports whether the member list in a data directory includes a founder with the given
 // name. A founder is a broker that the cluster was created with.
 func IsFounder(data, name string) bool {
 	m, _ := readMembers(data) // The error can be ignored here, because the function Peers reports it.
@@ -41,13 +41,13 @@ func hasLeft(b *topology.Member, address string) bool {
 	return address != b.Backbone && slices.Contains(b.Announced, address)
 }
 
-// addressOf returns a broker's backbone address. An address given by the operator overrides the
-// announced one, with two exceptions: the broker has moved away from the given address, or the given
-// address belongs to a removed founder of the same name.
+// addressOf returns a broker's backbone address. An address that the operator gave overrides the
+// address that the broker announced. There are two exceptions: the broker has moved away from the
+// operator's address, or that address belongs to a removed founder with the same name.
 //
-// If this broker has itself returned to a former address, it also accepts the other brokers' former
-// addresses from the operator. Those brokers may have returned to their former addresses too, and
-// they can't announce that while the brokers can't reach each other.
+// The first exception does not apply if this broker has itself returned to a former address. The
+// other brokers may then have returned to their former addresses too. They can't announce their
+// return while the brokers can't reach each other.
 func (c *Cluster) addressOf(b *topology.Member) string {
 	atStart := c.link.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {

@@ -66,9 +66,9 @@ type Components struct {
 	Messages    *messages.Store
 }
 
-// Source implements admin.Source and admin.Authenticator. HTTP is served while the broker starts, so
-// methods must not use Components before Open is called, and must not use s.server before Serve is
-// called.
+// Source implements admin.Source and admin.Authenticator. The broker serves HTTP while it is still
+// starting. So methods must not use Components before Open is called, and must not use s.server
+// before Serve is called.
 type Source struct {
 	Config
 	Components
@@ -81,7 +81,7 @@ type Source struct {
 // New returns a source without components.
 func New(config Config) *Source { return &Source{Config: config} }
 
-// Open gives the source its components. Their loops must be running.
+// Open gives the source its components. The components' loops must already be running.
 func (s *Source) Open(c Components) {
 	s.Components = c
 	s.isOpen.Store(true)
@@ -123,7 +123,7 @@ func (s *Source) notServing() error {
 	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
-// Healthy implements admin.Source, like the methods below and in the other files of this package.
+// Healthy implements admin.Source. So do the methods below and those in the package's other files.
 func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Each requeue of a closed channel's messages costs a walk over the queue's unacked messages.
+// To requeue the messages of closed channels, the leader must scan all unacked messages of the queue.
 func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 	const channels = 50
 	for name, end := range map[string]func(*peerUnderTest){
@@ -24,7 +24,7 @@ func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 				p.consume(queue.ConsumerID(p.holder))
 			}
 			u.run()
-			p.deaf = true // The deliveries are still on their way.
+			p.deaf = true // The deliveries stay in transit, so the peer does not receive them.
 			u.publish(channels)
 			u.expectLeft(0, channels)
 			order := &heldConsensus{Consensus: u.consensus, held: true}

@@ -115,7 +115,7 @@ func TestNoAckConsumerGetsEachMessageOnceOverLossyLink(t *testing.T) {
 	u.publish(3)
 	b2.expect("1 2 3")
 	b1.consume(1)
-	b2.mute = true // b2 writes 1 and 2, but its report of that is lost.
+	b2.mute = true // b2 writes messages 1 and 2 to its client, but its report to the leader is lost.
 	b2.Credit(2, 2, []entry.Range{{First: 1, Last: 2}})
 	u.run()
 	b2.resets()
@@ -133,8 +133,8 @@ func TestNoAckConsumerGetsEachMessageOnceOverLossyLink(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// The consumer is cancelled while the leader is unreachable. Regression: its lost message was never
-// delivered to any consumer.
+// A delivery is lost, and the consumer is cancelled while the leader is unreachable. Regression: the
+// lost message was never delivered to any consumer.
 func TestLostDeliveryOfCancelledNoAckConsumerIsRequeued(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -207,7 +207,8 @@ func TestResumeCancelsConsumerOfDeletedQueue(t *testing.T) {
 	}
 }
 
-// Losses on a link must neither shrink nor grow a consumer's limit of unwritten deliveries.
+// Messages that are lost on a link must not change how many deliveries may wait to be written to a
+// consumer.
 func TestConsumerCreditSurvivesBrokenLink(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	b1 := u.peers[0]

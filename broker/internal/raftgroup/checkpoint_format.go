@@ -32,8 +32,8 @@ func WithMembers(members replicate.Members, state func(io.Writer) error) func(io
 	}
 }
 
-// ReadMembers reads the beginning of a checkpoint, and returns a reader of its state. The
-// members are empty if the checkpoint has none.
+// ReadMembers reads the members at the beginning of a checkpoint, and returns a reader of the state
+// that follows them. The members are empty if the checkpoint has none.
 func ReadMembers(r io.Reader) (replicate.Members, io.Reader, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	if first, err := in.Peek(1); err != nil || first[0] != membersMark {

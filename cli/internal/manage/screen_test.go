@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// crowded returns the blocks of a status that is too large for a terminal.
+// crowded returns the text blocks of a status display that is too large for a terminal.
 func crowded(t *testing.T) []block {
 	t.Helper()
 	v := &watchedStatus{statusView: &statusView{cluster: &httpapi.Cluster{}}, at: time.Date(2026, 1, 1, 1, 0, 5, 0, time.UTC), queueCount: 50}

@@ -37,7 +37,7 @@ type publisher struct {
 	settled atomic.Int64 // acked, nacked or returned
 	nacked  atomic.Int64
 
-	returns struct { // owned by settle until its goroutine ends
+	returns struct { // owned by the goroutine of publisher.settle until that goroutine ends
 		count int64
 		first *client.UnroutableError
 		since time.Time
@@ -57,7 +57,7 @@ func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) e
 	if err != nil {
 		return err
 	}
-	// Cancelling stops only the publishing. settle still waits for the pending confirms.
+	// Cancelling stops only the publishing. publisher.settle still waits for the pending confirms.
 	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	pending := make(chan client.Confirmation, config.Window)
@@ -74,7 +74,7 @@ func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) e
 	return p.outcome(<-settled, sendErr)
 }
 
-// send publishes until the bodies end.
+// send publishes until there are no more bodies.
 func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies *bodies, pending chan<- client.Confirmation) error {
 	limit := rate.NewLimiter(rate.Inf, 1)
 	if p.rate > 0 {
@@ -106,8 +106,8 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies 
 	}
 }
 
-// settle waits for the confirm of each message, in the order they were sent. Nacked and returned
-// messages don't stop it: it counts them, and publisher.outcome turns the counts into an error later.
+// settle waits for the confirm of each message, in the order in which the messages were sent. It
+// only counts nacked and returned messages; publisher.outcome later turns the counts into an error.
 func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmation) error {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -134,7 +134,7 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 
 // returned counts a returned message. If messages keep coming back for longer than
 // tellReturnsAfter, it prints one warning, because the command may run forever and never report its
-// final error. A command that ends sooner prints no warning, and reports the error when it ends.
+// final error. A command that ends before that delay prints only the final error.
 func (p *publisher) returned(message *client.UnroutableError) {
 	if p.returns.count++; p.returns.count == 1 {
 		p.returns.first, p.returns.since = message, time.Now()

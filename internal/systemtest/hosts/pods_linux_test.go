@@ -19,8 +19,8 @@ import (
 )
 
 // enterPod is a script that runs a program as a pod would: unprivileged, with the cluster's DNS,
-// and with only its data directory writable. Its arguments are data directory, user, group and
-// program.
+// and with only its data directory writable. The script's arguments are the data directory, the
+// user id, the group id and the program.
 const enterPod = `
 mount -t tmpfs etc /etc
 echo "$RESOLV_CONF" > /etc/resolv.conf
@@ -59,8 +59,8 @@ func newVolume(path string, group int) error {
 	return errors.Join(errs...)
 }
 
-// The brokers of packaging/kubernetes start before their names resolve, and one of them restarts
-// with a new address.
+// The brokers run as the manifests in packaging/kubernetes describe. They start before their DNS
+// names resolve, and one of them restarts with a new address.
 func TestPodsFormAClusterByThemselves(t *testing.T) {
 	b := newBed(t, 4)
 	b.must(run("ip address add " + dnsAddress + "/24 dev hosts"))

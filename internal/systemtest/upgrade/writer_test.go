@@ -36,7 +36,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w := newWriter(t, 1)
 		w.fill("first")
 		w.pass("much", 60)
-		w.stop(0) // Stopping writes a checkpoint. Only entries below a checkpoint are compacted.
+		w.stop(0) // Stopping writes a checkpoint. Only entries that a checkpoint covers are compacted.
 		w.start()
 		w.pass("more", 10)
 		w.stop(0)
@@ -53,10 +53,10 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
 		w.fill("first")
-		w.stop(2) // This broker's clients hold messages. The other two brokers, a majority, record their requeue.
+		w.stop(2) // This broker's clients hold messages. The other two brokers form a majority and requeue those messages.
 		w.stop(0, 1)
 		w.start()
-		w.replace(2) // This broker gets checkpoints, since the others' logs no longer reach back to the start.
+		w.replace(2) // This broker gets checkpoints, because the other brokers have deleted their oldest log entries.
 		w.pass("much", 10)
 		w.stop(0, 1, 2)
 		w.start()
@@ -92,7 +92,7 @@ type writer struct {
 
 	manifest manifest
 	queues   []*queue
-	// outlived is the earliest expiry time of the messages that must outlive the brokers.
+	// outlived is the earliest expiry time among the messages that must not expire while the brokers run.
 	outlived time.Time
 	ended    time.Time
 }
@@ -199,7 +199,7 @@ func (w *writer) replace(i int) {
 	}
 	started := make(chan error, 1)
 	go func() { started <- w.startAgain() }()
-	until(w.t, func() (bool, string) { // The request fails until the others have seen the broker without its data.
+	until(w.t, func() (bool, string) { // The request fails until the other brokers have noticed the loss of data.
 		err := ask(w.t.Context(), "POST", w.http(0), "/api/cluster/replace", map[string]string{"broker": w.manifest.Brokers[i]}, nil)
 		return err == nil, fmt.Sprint(err)
 	})
@@ -233,8 +233,8 @@ func (w *writer) channel(vhost string) *amqp091.Channel {
 	return w.on(w.running[w.turn%len(w.running)], vhost)
 }
 
-// agree waits until the broker's message counts match the model. Until then a dead letter may still
-// be in its old queue.
+// agree waits until the broker's message counts match the model. Before they match, a dead letter
+// may still be in its old queue.
 func (w *writer) agree() {
 	w.t.Helper()
 	until(w.t, func() (bool, string) {
@@ -303,8 +303,8 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected returns the state of all queues at the time w.ended.Add(soon). It also
-// returns the state at w.ended.Add(later) of the queues that change between the two times.
+// expected returns the state of all queues at the time w.ended.Add(soon). The second result holds
+// the state at the time w.ended.Add(later), but only for the queues that change in between.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
 	for _, q := range queues {
@@ -344,7 +344,7 @@ func (w *writer) mustHaveCheckpoints() {
 }
 
 // check runs the released binary on the data set and compares the brokers' content with the
-// manifest. It then restores the data directories from the copy in "data".
+// manifest. It then restores the data directories from the copy in the given directory.
 func (w *writer) check(data string) {
 	w.t.Helper()
 	w.start()
