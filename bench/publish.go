@@ -17,7 +17,7 @@ type publisher struct {
 	id     uint32
 	window *window
 	out    driver.Publisher
-	// interval is the time between two messages, or 0 if the rate is unlimited.
+	// This is the time between two messages, or 0 if the rate is unlimited.
 	interval time.Duration
 	alarm    *alarm
 
@@ -113,7 +113,7 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 }
 
 // pause waits until the next message is due or the publisher is told to stop. A long wait ends
-// slightly early, so that the next call can wait for the remaining time with the precise alarm.
+// slightly early, so that the next call can wait for the rest with a precise timer (see the type alarm).
 func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.Duration) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)
@@ -144,7 +144,7 @@ func (p *publisher) settled() bool {
 	return !p.window.mu.waiting
 }
 
-// await flushes, then waits until done returns true. It rechecks after each wake-up.
+// await flushes, then waits until the callback returns true. It checks again after each wake-up.
 func (p *publisher) await(ctx context.Context, done func() bool) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)

@@ -13,7 +13,7 @@ import (
 )
 
 // simDisk is a broker's simulated log. An append is visible at once, and durable after the next
-// sync. A crash loses all unsynced appends, or a tail of them.
+// sync. A crash loses all unsynced appends, or only the newest ones.
 type simDisk struct {
 	s       *simulation
 	broker  *simBroker
@@ -31,12 +31,12 @@ type simLog struct {
 	floor   entry.Position
 	entries []replicate.Entry // entries[i] has index floor.Index+1+i
 	state   *replicate.HardState
-	// checkpoint is the state machine at the floor.
+	// This is the state machine's checkpoint at the floor, the position just before the first entry.
 	checkpoint []byte
-	// bodies holds the entries at or below the floor. The map "refilled" holds the entries of an
+	// The first map holds the entries at or below the floor. The second map holds the entries of an
 	// incoming checkpoint until that checkpoint is installed.
 	bodies, refilled map[uint64]replicate.Entry
-	// released holds the entries that no message needs. A restart clears it.
+	// This set holds the indexes of the entries that no message needs. A restart clears it.
 	released map[uint64]bool
 }
 
@@ -44,7 +44,7 @@ type simAppend struct {
 	group   entry.GroupID
 	entries []replicate.Entry
 	state   *replicate.HardState
-	// refill is true if the entries belong to an incoming checkpoint. The field "waits" is true if a
+	// The first flag is true if the entries belong to an incoming checkpoint. The second is true if a
 	// background goroutine waits for the append, and so must be notified of a crash.
 	refill, waits bool
 	done          func(error)

@@ -12,7 +12,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// declared holds a client's declarations in order, to repeat them on each new connection.
+// declared holds a client's declarations in order, so that the client can repeat them on each new
+// connection.
 type declared struct {
 	mu struct {
 		sync.Mutex
@@ -92,8 +93,8 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor is how long the function restore keeps trying to declare a queue that another connection
-// has locked. The lock may belong to the client's own previous connection, if the broker has not yet
+// lockedFor limits the retries, after a reconnect, to declare a queue that another connection has
+// locked. The lock may belong to the client's own previous connection, if the broker has not yet
 // noticed the end of that connection.
 const lockedFor = 3 * time.Second
 
@@ -128,8 +129,8 @@ func restore(ctx context.Context, s *session, list []Declaration, timeout time.D
 // The broker may have lost its majority.
 var errNoAnswer = errors.New("client: no answer to a declaration in time")
 
-// declareAll makes declarations until one fails or gets no reply within the timeout. It returns how
-// many succeeded.
+// declareAll sends the declarations in order, until one fails or gets no reply within the timeout.
+// It returns how many succeeded.
 func declareAll(ctx context.Context, s *session, list []Declaration, timeout time.Duration) (int, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

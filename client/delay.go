@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// maxDelay is the longest delay. It keeps the expiry time (Queue.Expires) of a waitingRoom's queue
-	// below RabbitMQ's limit of 2^32 ms.
+	// maxDelay is the longest delay. Delayed messages wait in a queue (see waitingRoom), and this limit
+	// keeps that queue's expiry time (Queue.Expires) below RabbitMQ's maximum of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
-	// The broker deletes a waiting room, with its messages, if no client declares the room within the
-	// room's delay plus roomSpare. A producer declares the room again if the last declaration is older
-	// than roomFresh. So a message has at least roomSpare minus roomFresh to reach the room.
+	// The broker deletes a waiting room, with its messages, if no client declares the room for the
+	// length of its delay plus roomSpare. A producer declares the room again if the last declaration is
+	// older than roomFresh. So a message may take up to roomSpare - roomFresh to reach the room safely.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
-	// roomPrefix begins the names of waiting rooms.
+	// roomPrefix is the prefix of the names of waiting rooms.
 	roomPrefix = "mirrormq.delayed."
 	// delayBits is the number of significant bits to which a delay is rounded. Without rounding there
 	// could be one room per millisecond.
@@ -38,7 +38,7 @@ type waitingRoom struct {
 	delay    time.Duration // whole milliseconds, rounded up
 }
 
-// roomOf returns the waiting room for a delay. The delay is rounded up by less than 1/64 of its value.
+// roomOf returns the waiting room for a delay. Rounding up adds less than 1/64 to the delay.
 func roomOf(exchange string, delay time.Duration) waitingRoom {
 	ms := uint64((delay + time.Millisecond - 1) / time.Millisecond)
 	if drop := bits.Len64(ms) - delayBits; drop > 0 {

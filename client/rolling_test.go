@@ -51,7 +51,7 @@ func TestARollingKillOfThreeBrokers(t *testing.T) {
 	}
 }
 
-// This is the rolling-kill test against one RabbitMQ, which makes no promise about duplicates.
+// This is the rolling-kill test against one RabbitMQ broker, which makes no promise about duplicates.
 func TestARollingKillOfRabbitMQ(t *testing.T) {
 	parallel(t)
 	wanted := *onRabbitMQ

@@ -19,10 +19,10 @@ var (
 	ErrNoCheckpoint = errors.New("log: no checkpoint")
 	// ErrDamaged matches every *DamagedError with errors.Is.
 	ErrDamaged = errors.New("log: damaged")
-	// ErrInvalidAppend is wrapped by the error that stops the log when an append would leave a gap,
-	// begins below the floor (the position of the group's checkpoint), or has an entry that can't be
-	// encoded as a record. Refill also returns ErrInvalidAppend for an entry that can't be encoded, but
-	// does not stop the log, since the entry came from another broker.
+	// ErrInvalidAppend reports an append that would leave a gap, begins below the floor (the position
+	// of the group's checkpoint), or has an entry that can't be encoded as a record. Such an append
+	// stops the log, with an error that wraps ErrInvalidAppend. Refill also returns this error for an
+	// entry that can't be encoded, but does not stop the log, since the entry came from another broker.
 	ErrInvalidAppend = errors.New("log: invalid append")
 )
 

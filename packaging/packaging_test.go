@@ -78,7 +78,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 }
 
 // checkRPM checks that the broker owns its data directory and can read its configuration, and that
-// other users can access neither.
+// other users have no access to the directory or the configuration.
 func checkRPM(t *testing.T, out string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(out, "*.rpm"))

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// append encodes an arrival in the checkpoint format.
+// append encodes an arrival (the state of a queue that was relocated to this group) for a checkpoint.
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
@@ -29,7 +29,8 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-// restoreArrival reads what arrival.append wrote. REQUIRES: the queue's priority levels exist.
+// restoreArrival reads the output of the append method above. REQUIRES: the queue's priority levels
+// exist.
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	a := &arrival{number: in.uint64(), since: in.time(), complete: in.flag()}
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.

@@ -14,13 +14,13 @@ import (
 // Death identifies the death of a message, and so every copy of its dead letter.
 type Death struct {
 	// Stream is a random number that each leader picks for each queue. It is not a counter, because a
-	// counter could repeat after a group has lost entries. New dead letters would then be dropped as
-	// duplicates.
+	// counter could repeat after a group has lost entries, and new dead letters would then be dropped
+	// as duplicates.
 	Stream uint64
 	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if the
 	// death is not in the log.
 	Sequence uint64
-	At       int64 // the time of the batch, in nanoseconds of the Unix epoch
+	At       int64 // the time of the batch that logged the death, in nanoseconds since the Unix epoch
 }
 
 // loggedDeath is kept with a dead message until the message is settled.
@@ -62,7 +62,8 @@ func (m *Machine) die(q *queueState, op *Op) {
 	}
 }
 
-// removeDeaths forgets the deaths of messages first…last. REQUIRES: q.deaths is not nil.
+// removeDeaths forgets the deaths of the messages in an inclusive range of ids. REQUIRES: q.deaths
+// is not nil.
 func (q *queueState) removeDeaths(first, last uint64) {
 	if q.deaths.deleteRange(first, last, func(uint64, loggedDeath) {}); q.deaths.live == 0 {
 		q.deaths = nil
@@ -84,7 +85,7 @@ type DeadRun struct {
 	Queue  entry.QueueID
 	Cause  Cause
 	Ranges []entry.Range // in the order of the deaths
-	Last   uint64        // the sequence of the last death
+	Last   uint64        // the sequence number of the last death
 }
 
 // InheritDead returns the messages that died under earlier leaders, by queue and in order of death,

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Every field that the builders write is read back.
+// The parser reads back every field that the Append functions write.
 func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	ranges := []entry.Range{{First: 7, Last: 9}, {First: 1, Last: 1 << 40}}
 	ops := AppendEnqueue(nil, []entry.QueueID{3, 1 << 63}, 5)
@@ -162,7 +162,7 @@ func TestUnknownSettingsAreKept(t *testing.T) {
 	}
 }
 
-// A hundred plain publishes make one result without op results.
+// A submission with a hundred plain publishes has one result, with no results for individual ops.
 func TestPlainPublishesShareOneResult(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
@@ -191,7 +191,7 @@ func TestAMachineKeepsNoPayload(t *testing.T) {
 	runtime.KeepAlive(m)
 }
 
-// An entry without ops (raft's own) is applied and released.
+// An entry without ops, such as raft writes for its own purposes, is applied and released.
 func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
@@ -220,7 +220,7 @@ func TestLaterEntriesDoNotChangeASnapshot(t *testing.T) {
 	fill(m, 3, 20_000, 7)
 	must(<-done)
 	if !bytes.Equal(got.Bytes(), want.Bytes()) {
-		t.Error("entries applied after the snapshot changed its checkpoint")
+		t.Error("the snapshot's checkpoint was changed by entries that were applied later")
 	}
 	if s.Applied() == m.Applied() {
 		t.Error("the machine applied no entry after the snapshot")

@@ -20,8 +20,9 @@ const (
 	producerBytes = 160
 )
 
-// producers tracks the clients that number their publishes, so that a publish retried in another
-// session is enqueued once. Its state, including eviction, depends only on the applied entries.
+// producers tracks the clients that number their publishes, so that a publish is enqueued only once
+// even if it is retried in another session. This state, and the choice of producers to evict,
+// depend only on the applied entries.
 type producers struct {
 	byKey              map[string]*producer
 	withoutUser        int       // how many producers in byKey have no user
@@ -71,8 +72,8 @@ func (ps *producers) find(key []byte) *producer {
 	return p
 }
 
-// remember records that a publish was enqueued. REQUIRES: the publish's sequence is new and not below
-// the producer's deduplication window.
+// remember records that a publish was enqueued. REQUIRES: the publish's sequence number is new, and
+// is not below the producer's deduplication window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	if p == nil {
@@ -175,9 +176,10 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 }
 
 // findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already
-// enqueued the sequence, or whose window has moved past the sequence. It first checks the publish's own
-// producer. Then it checks the producer with the same name but no user, as recorded by version 0.1.0.
-// That producer gets no new sequences, so it is forgotten a day after the upgrade.
+// enqueued the sequence number, or whose window has moved past that number. It first checks the
+// publish's own producer. Then it checks the producer with the same name but no user, because
+// version 0.1.0 recorded producers without users. Such a producer gets no new sequence numbers, so
+// it is forgotten a day after the upgrade.
 func (ps *producers) findEnqueued(op *Op) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence) {
 		return p
@@ -199,8 +201,8 @@ func (p *producer) wasEnqueued(sequence uint64) bool {
 // that the message is in no queue. So in two cases a publish may now be refused although it was
 // accepted the first time:
 //
-//   - A publish gets the code TooOld if its sequence has fallen below the producer's window.
-//   - A publish gets the code Full if it may have hit a full queue and its result has been forgotten.
+//   - TooOld: the publish's sequence number has fallen below the producer's window.
+//   - Full: the publish's result has been forgotten, and a target queue may have been full.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
 	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {
@@ -231,7 +233,7 @@ func (m *Machine) mayRefuse(op *Op) bool {
 	return false
 }
 
-// refuse records that a publish is refused because its sequence is too low.
+// refuse records that a publish is refused because its sequence number is too low.
 func (p *producer) refuse(ordinal int, op *Op, fx *Effects) {
 	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: TooOld, N: p.window.highest})
 	vhost, name, _ := op.Producer()

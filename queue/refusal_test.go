@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A single submission may have more than maxRefusals runs of refusals. The machine then forgets all
-// refusals of that submission, and the state can still be restored.
+// A single submission may have more than maxRefusals separate ranges of refused ops. The machine
+// then forgets all refusals of that submission, and the state can still be restored.
 func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 	m := NewMachine()
 	var fx Effects

@@ -5,10 +5,10 @@ import "go.etcd.io/raft/v3/raftpb"
 // ack identifies a response to an append: the leader, the term and the acknowledged index.
 type ack struct{ to, term, index uint64 }
 
-// isDuplicateAck reports whether a response repeats the last one sent. If not, it records the response
-// in lastAck. raft responds to every append, even to one that carries only a commit index. When
-// publishes come one at a time, half of all responses are duplicates, and each costs both brokers a
-// dozen goroutine hand-offs.
+// isDuplicateAck reports whether a response to an append repeats the last one sent. If not, it
+// records the response in lastAck. Duplicates arise because raft responds to every append, even to
+// one that carries only a commit index. When publishes come one at a time, half of all responses
+// are duplicates, and each costs both brokers a dozen goroutine hand-offs.
 //
 // Dropping a duplicate is safe. A leader that lost the first response, or is probing, sends entries
 // or a heartbeat before it needs another response. Either message resets lastAck, so the next

@@ -100,7 +100,7 @@ func TestReadingABodyStopsAtTheDeadline(t *testing.T) {
 	}
 }
 
-func TestRabbitmqadminsArgumentsGetAHint(t *testing.T) {
+func TestArgumentsInRabbitmqadminStyleGetAHint(t *testing.T) {
 	s := clitest.ServeAt(t, t.TempDir())
 	defer s.End(t)
 	t.Setenv("MIRRORMQ_URL", s.AMQP)

@@ -74,9 +74,9 @@ func (c *conn) publish(i item) {
 	}
 }
 
-// publishToAll publishes an item. It publishes twice if the recipients include both founders and
-// brokers that joined later, because no subject reaches both kinds. The subjects are designed that
-// way so that each broker needs only one subscription, which keeps frames in order.
+// publishToAll publishes an item. It publishes twice if the recipients include both founders (the
+// cluster's first brokers) and brokers that joined later, because no NATS subject reaches both
+// kinds. With this design each broker needs only one subscription, which keeps frames in order.
 func (c *conn) publishToAll(i item) error {
 	founders := c.b.foundersOf(i.to)
 	if founders == 0 || founders == i.to {
@@ -110,7 +110,7 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		return
 	}
 	if !c.b.roster().has(h.sender) {
-		return // The sender has left, or this broker does not know yet that it has joined.
+		return // The sender has left, or it has joined and this broker does not know that yet.
 	}
 	if c.b.epochs[h.sender].Load() == h.epoch {
 		c.b.noteHeard(h.sender)
@@ -165,8 +165,8 @@ func (c *conn) receiveMember(h head, rest []byte, via uint8) {
 	c.b.members.post(e)
 }
 
-// receiveLink handles a link's control frame. It ignores the frame unless both the sender's and the
-// recipient's epochs are current.
+// receiveLink handles a link's control frame. It ignores the frame unless the frame has the current
+// epochs of both the sender and the recipient.
 func (c *conn) receiveLink(h head, rest []byte) {
 	v, err := parseControl(h.kind, rest)
 	if err != nil {

@@ -11,16 +11,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Reader reads a backup, and checks each part before it returns it.
+// Reader reads a backup. It checks each part before returning that part.
 type Reader struct {
 	Head     Head
 	Topology *topology.State
 
 	sections sectionReader
 	rest     []byte // unread messages of the current section
-	bcc      []byte // the BCC keys of those messages, if any
+	bcc      []byte // the BCC keys of the unread messages, if any
 	counts   counts
-	err      error // sticky error for Next
+	err      error // once set, Next keeps returning this error
 }
 
 // NewReader reads a backup up to its first message.
@@ -82,8 +82,8 @@ func (r *Reader) Next(m *Message) error {
 	return nil
 }
 
-// next returns the next section that is not optional, that is, whose kind is below kindsToSkip. It
-// stores any BCC keys that precede that section.
+// next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
+// above, but stores any BCC keys that they contain.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
 		if k == kindBCC {

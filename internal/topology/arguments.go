@@ -47,8 +47,9 @@ var argumentRules = []argumentRule{
 var checkQueueType = oneOf(`"unsupported queue type '%s'"`, "classic", "quorum")
 
 // CheckNewQueue validates the arguments and properties of a new queue. It returns nil, or the same
-// 406 error as RabbitMQ 3.10. It reads Vhost, Name, Arguments, Durable, Exclusive and AutoDelete;
-// an empty Name means a server-named queue. For an existing queue, use CheckQueueEquivalent instead.
+// 406 error as RabbitMQ 3.10. It reads the fields Vhost, Name, Arguments, Durable, Exclusive and
+// AutoDelete. An empty Name means a server-named queue. For an existing queue, use
+// CheckQueueEquivalent instead.
 func CheckNewQueue(q *Queue) *amqp.Error {
 	what := describe(QueueKind, q.Vhost, q.Name)
 	arguments := q.Arguments

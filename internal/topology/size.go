@@ -65,8 +65,8 @@ func valueSize(v any) (size int64) {
 	return size
 }
 
-// CheckNewBinding returns 406 if a binding's arguments are too large. Call it only if the binding
-// does not exist yet.
+// CheckNewBinding returns an error with code 406 if a binding's arguments are too large. Call it
+// only if the binding does not exist yet.
 func CheckNewBinding(b *Binding) *amqp.Error {
 	kind := QueueKind
 	if b.ToExchange {

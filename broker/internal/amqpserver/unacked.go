@@ -27,9 +27,9 @@ type chunk struct {
 // unacked maps a channel's delivery tags to its unacked deliveries. The connection's writer
 // goroutine adds deliveries, and its reader goroutine removes them.
 //
-// Tags increase by one, so the map is a list of chunks indexed by tag/64. A chunk whose deliveries
-// are all settled is freed wherever it is in the list. One delivery that is never acked
-// therefore costs one chunk, and 8 bytes for every 64 deliveries after it.
+// Tags increase by one, so the map is a list of chunks indexed by tag/64. A chunk is freed as soon
+// as all its deliveries are settled, even in the middle of the list. One delivery that is never
+// acked therefore costs one chunk, and 8 bytes for every 64 deliveries after it.
 type unacked struct {
 	mu struct {
 		sync.Mutex
@@ -41,8 +41,8 @@ type unacked struct {
 	}
 }
 
-// add assigns the next tag to a delivery made at time now, and keeps the delivery until it is
-// settled.
+// add assigns the next tag to a delivery that was made at the given time, and keeps the delivery
+// until it is settled.
 func (u *unacked) add(from *channelQueue, message entry.MessageID, now int64) (tag uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -108,7 +108,7 @@ func (u *unacked) take(tag uint64) (unackedDelivery, bool) {
 	return e, true
 }
 
-// chunk returns the chunk in which tag is live, or nil. REQUIRES: mu held.
+// chunk returns the chunk that has an unacked delivery with the tag, or nil. REQUIRES: mu held.
 func (u *unacked) chunk(tag uint64) *chunk {
 	word := tag/unackedChunk - u.mu.base
 	if tag/unackedChunk < u.mu.base || word >= uint64(len(u.mu.chunks)) {
@@ -184,8 +184,8 @@ func (u *unacked) drop() {
 	u.mu.chunks, u.mu.spare, u.mu.count = nil, nil, 0
 }
 
-// of returns the number of unacked deliveries from q, and roughly when the oldest was delivered.
-// That time is when the first delivery in the same chunk was made. It scans all unacked deliveries.
+// of returns the number of unacked deliveries from q, and the approximate time of the oldest one:
+// the time of the first delivery in its chunk. The method scans all unacked deliveries.
 func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

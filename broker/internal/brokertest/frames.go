@@ -53,7 +53,7 @@ func ExpectReply(c *Raw, body, name string) {
 	}
 }
 
-// PublishFrames returns the frames of count publishes to a queue on channel 1.
+// PublishFrames returns the frames for the given number of publishes to a queue, on channel 1.
 func PublishFrames(count int, queue, body string) (frames []byte) {
 	for range count {
 		frames = amqp.AppendMethod(frames, 1, &amqp.BasicPublish{RoutingKey: queue})

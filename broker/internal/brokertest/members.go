@@ -17,7 +17,7 @@ func (c *Cluster) Status(at string) httpapi.Cluster {
 	return Get[httpapi.Cluster](c.T, c.Brokers[at], "cluster")
 }
 
-// Member asks the first broker about the second. It returns the zero value if the first broker
+// Member asks the first named broker about the second. It returns the zero value if the first broker
 // knows no such member.
 func (c *Cluster) Member(at, name string) httpapi.Broker {
 	c.T.Helper()

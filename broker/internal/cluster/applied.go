@@ -21,8 +21,8 @@ type appliedIndexes struct {
 	changed sync.Cond
 	byName  map[string]uint64
 	phases  map[string]Phase // the phase that each peer has announced since it last connected
-	// flushed holds one topology index per broker. If a queue changed groups at or before that index,
-	// the broker has no publish in flight to the queue's former group.
+	// This map holds each broker's "flushed index", an index in the topology's log. If a queue changed
+	// groups at or before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
 }
 
@@ -48,7 +48,7 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until every broker that the callback returns has reached index in the given map,
+// await waits until all brokers that the callback lists have reached the index in the given map,
 // which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
@@ -91,15 +91,15 @@ func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
 	}
 }
 
-// AwaitApplied waits until all living brokers have applied the topology's entry at index, for
-// applyTimeout at most.
+// AwaitApplied waits until all living brokers have applied the topology's entry with the given
+// index. It waits for at most applyTimeout.
 func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
 	c.applied.await(ctx, c.applied.byName, index, c.Living)
 }
 
-// AwaitFlushed waits until every publish that was routed before the topology's entry at index has
-// completed, on all brokers. It returns false after applyTimeout. It also waits for unreachable
-// brokers, because they may have such publishes in flight.
+// AwaitFlushed waits until all brokers have completed the publishes that they routed before the
+// topology's entry with the given index. It returns false after applyTimeout. It also waits for
+// unreachable brokers, because they may have such publishes in flight.
 func (c *Cluster) AwaitFlushed(ctx context.Context, index uint64) bool {
 	return c.applied.await(ctx, c.applied.flushed, index, c.publishing)
 }

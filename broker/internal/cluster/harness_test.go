@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// testNetwork connects the Clusters of several brokers that have no groups. Messages arrive
-// immediately.
+// testNetwork connects the Clusters of several brokers. The brokers have no groups, and messages
+// arrive immediately.
 type testNetwork map[string]*testBroker
 
 // testBroker holds one broker's Cluster and records its callbacks.
@@ -27,9 +27,9 @@ type testBroker struct {
 	running sync.WaitGroup
 	failure error
 	alarm   string
-	// forgotten lists the names passed to RemovePeer.
+	// These are the names that were passed to RemovePeer.
 	forgotten []string
-	// logged is the last index that the broker's fake log reports for every group.
+	// This is the last index that the broker's fake log reports for every group.
 	logged uint64
 	// notReady is true while the broker serves no clients.
 	notReady bool

@@ -8,8 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// peersFile, in the data directory, stores the other brokers' incarnations by name. Without it, a
-// broker that lost its data while this one was down would be mistaken for a new broker.
+// peersFile, in the data directory, stores the other brokers' incarnations (the ids of their data
+// directories) by name. Without this file, a broker that lost its data while this broker was down
+// would be mistaken for a new broker.
 const peersFile = "peers.json"
 
 func readIncarnations(path string) (map[string]uint64, error) {
@@ -51,8 +52,9 @@ func (p *peers) record(name string, incarnation uint64) (known uint64) {
 	return known
 }
 
-// shareIncarnations sends the known incarnations to a broker. Otherwise, if a third broker lost its
-// data before the receiver first met it, the receiver would mistake it for a new broker.
+// shareIncarnations sends the known incarnations to a broker. The receiver needs them if it first
+// meets a third broker after that broker has lost its data. Without them, the receiver would
+// mistake the third broker for a new one.
 func (c *Cluster) shareIncarnations(to string) {
 	for name, incarnation := range base.InKeyOrder(c.peers.knownIncarnations()) {
 		if name != to {

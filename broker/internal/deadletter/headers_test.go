@@ -141,8 +141,8 @@ func wired(t *testing.T, p amqp.Properties) (parsed amqp.Properties) {
 	return parsed
 }
 
-// A client may publish its own x-death header. RabbitMQ 3.13.7 keeps only those of its tables that
-// have all six fields (mc_amqpl:recover_deaths).
+// A client may publish its own x-death header. RabbitMQ 3.13.7 keeps a table in that header only if
+// the table has all six fields (mc_amqpl:recover_deaths).
 func TestBehaviour23IncompleteXDeathTablesAreDropped(t *testing.T) {
 	copied := func(queue string, count any, without ...string) amqp.Table {
 		d := rejectedIn(queue, "x", "k")

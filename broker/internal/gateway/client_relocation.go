@@ -8,16 +8,16 @@ import (
 )
 
 // Adopt returns the ops that make another group take over queues. It also returns the queues that
-// this group doesn't have. The last argument is the queues' number in the other group: see
-// queue.Machine.AppendAdopt.
+// this group doesn't have. The last argument is a random number that the other group stores with
+// each of the queues: see queue.Machine.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
 	ops, missing = m.adoption()
 	return ops, missing, err
 }
 
-// Expiries returns the remaining lifetime of each message: 0 if it doesn't expire, otherwise the
-// milliseconds left plus 1.
+// Expiries returns the remaining lifetime of each message: 0 if the message doesn't expire,
+// otherwise 1 plus the remaining milliseconds.
 func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, error) {
 	m, err := c.callAndWait(ctx, NewExpiries(q, ranges))
 	return m.expiries(), err
@@ -28,7 +28,7 @@ func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.R
 const RelocationPriority = queue.RelocationPriority
 
 // DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
-// needed because the consumers' connections may be slow to reattach them to the new group.
+// needed because a connection may be slow to attach its consumers to the new group.
 func (c *Client) DetachClients(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, NewDetachClients(q))
 	return err

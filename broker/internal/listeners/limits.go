@@ -13,7 +13,7 @@ const (
 	filesOfLog, filesOfPeer = 192, 32
 	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
-	// fewestByMemory is the number of connections that is allowed even with very little memory.
+	// fewestByMemory is the lowest connection limit that is derived from the memory limit.
 	fewestByMemory = 1024
 	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open, so that the
 	// server can choose which sockets to close.
@@ -23,7 +23,7 @@ const (
 // Limits says how many sockets clients may have open.
 type Limits struct {
 	Connections int // AMQP connections that have logged in
-	AMQP        int // Connections, plus AMQP sockets that are opening or closing
+	AMQP        int // logged-in connections, plus AMQP sockets that are opening or closing
 	HTTP        int
 }
 

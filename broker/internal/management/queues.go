@@ -170,7 +170,8 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	return queues
 }
 
-// addFormerGroupCounts adds the messages that relocating queues still have in their former groups.
+// addFormerGroupCounts handles queues that are being relocated. It adds the counts of the messages
+// that are still in their former groups.
 func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []httpapi.Queue) {
 	indexes := make(map[entry.GroupID][]int)
 	for i, q := range records {

@@ -17,7 +17,7 @@ const (
 	// spreadPause is the delay after a failed attempt.
 	spreadInterval = time.Second
 	spreadPause    = 10 * time.Second
-	// maxSpread bounds how many queues are relocated together, because their publishers have to wait.
+	// maxSpread limits how many queues are relocated together, because their publishers must wait meanwhile.
 	maxSpread = 32
 )
 
@@ -62,9 +62,9 @@ func (m *Store) spreadSome() bool {
 	return true
 }
 
-// toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with the
-// destination. The destination is 0 if the queue counts of these two groups are within the allowed
-// difference. The list is empty while all candidates are still being relocated.
+// toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with
+// the destination group. The destination is 0 if the queue counts of these two groups differ by no
+// more than the given amount. The list is empty while all candidates are still being relocated.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

@@ -17,9 +17,8 @@ import (
 const maxQueueSeries = 1000
 
 // Registry holds the broker's Prometheus registry and the metrics that other components update
-// directly. It is created before the HTTP server, because the write-ahead log reports to the
-// Registry and is opened before that server.
-// It is safe for concurrent use.
+// directly. It is created before the HTTP server, because the write-ahead log needs the Registry
+// and is opened before the server starts. A Registry is safe for concurrent use.
 type Registry struct {
 	registry *prometheus.Registry
 
@@ -64,7 +63,7 @@ func (m *Registry) ObserveFsync(took time.Duration, bytes int) {
 // Fsyncs returns the number of observed fsyncs.
 func (m *Registry) Fsyncs() uint64 { return m.fsyncs.Load() }
 
-// Attach adds the table's metrics, which are read from source. Call it once.
+// Attach adds the metrics that read their values from a Source. Call it once.
 func (m *Registry) Attach(source Source, version string) {
 	m.registry.MustRegister(collector(func(out chan<- prometheus.Metric) {
 		s := newSnapshot(source, version, nil)

@@ -68,8 +68,8 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gatew
 	g.loop.SubmitInternal(s)
 }
 
-// afterDeletion runs f once the queue has no pending deletion, usually at once. It drops f if the
-// gateway has resumed or the leader has changed by then, because the gateway asks again.
+// afterDeletion runs f once the queue has no pending deletion, usually at once. If by then the
+// gateway has resumed its session or the leader has changed, f is dropped: the gateway asks again.
 func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) {
 	if waiting, deleting := g.deletions[q]; deleting {
 		g.deletions[q] = append(waiting, func() { g.afterDeletion(from, q, f) })

@@ -24,7 +24,7 @@ type Flag struct {
 	Note        string
 }
 
-// Left is a setting that was left out, because no flag matches it.
+// Left describes a setting that the translation omits, because no flag matches it.
 type Left struct {
 	Setting
 	Why  string
@@ -46,8 +46,8 @@ func Translate(settings []Setting) Translation {
 	settings = slices.Clone(settings)
 	for i := range settings {
 		s := &settings[i]
-		// In a user name or password, double quotes are part of the value. Around other values they are
-		// an obvious mistake, so strip them.
+		// In a user name or password, double quotes are part of the value. Quotes around other values
+		// are an obvious mistake, so strip them.
 		if s.Key != "default_user" && s.Key != "default_pass" {
 			s.Value = strings.Trim(s.Value, `"`)
 		}
@@ -99,7 +99,7 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 
 func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Harmless}) }
 
-// leaveRisky is like leave. If risky is set, it also marks the loss as a security risk.
+// leaveRisky records an omitted setting. The boolean says whether the omission is a security risk.
 func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	if risky {
 		t.Left = append(t.Left, Left{s, why, Risky})
@@ -149,8 +149,8 @@ func (t *translator) add(s Setting) {
 	t.leave(s, "MirrorMQ has no such setting")
 }
 
-// listener returns a handler that sets flag to a listener's address. A bare port means all
-// interfaces.
+// listener returns a handler that sets the named flag to a listener's address. A port without a
+// host means all interfaces.
 func listener(flag string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		switch {
@@ -171,7 +171,7 @@ func listener(flag string) func(*translator, Setting) {
 }
 
 // part returns a handler for an address whose host ("ip") and port are separate settings. The
-// port is otherPort unless a setting gives another.
+// second argument is the default port.
 func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })

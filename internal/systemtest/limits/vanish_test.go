@@ -107,7 +107,7 @@ func (c vanishCase) connect(t *testing.T, b *broker) []*rawConnection {
 			if q.Queue == "" {
 				q.Queue = fmt.Sprint("own", i)
 			}
-			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // It is sent twice: the broker answers the second one only after basic.consume.
+			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // basic.qos is sent twice: the second reply shows that the broker has handled basic.consume.
 			client, err := rawThat(b, 2, true, &q, &wire.QueueBind{Queue: q.Queue, Exchange: "amq.fanout"}, qos, &wire.BasicConsume{Queue: q.Queue}, qos)
 			if err != nil {
 				return err

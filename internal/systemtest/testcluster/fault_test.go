@@ -100,7 +100,7 @@ func TestTheOneMirrorWithAllMessagesIsPromoted(t *testing.T) {
 		seen += r.promoted(Killed, r.leader(), time.Second)
 	}
 	if r.judge(); seen == 0 {
-		t.Fatal("no broker was still the leader when it was killed, so no promotion was checked; want at least one")
+		t.Fatal("no promotion was checked, because each killed broker had already lost its leadership; want at least one promotion")
 	}
 }
 
@@ -149,7 +149,7 @@ func onlyLong(t *testing.T) {
 	}
 }
 
-// times returns the number of repetitions: the argument "full" with -long, otherwise "short".
+// times returns the number of repetitions: the second argument with -long, otherwise the first.
 func times(short, full int) int {
 	if *long {
 		return full

@@ -64,7 +64,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 
 const growSecret = "of one broker and its others"
 
-// growing is a run that begins with one broker and its clients.
+// growing is a test run that begins with one broker and its clients.
 type growing struct {
 	*run
 	before StandStill // baseline, measured without changes to the cluster
