@@ -23,8 +23,8 @@ func (r *run) victim(ctx context.Context, target Target) (*int, error) {
 	return &leader, nil
 }
 
-// scheduleKill kills the victim, if any, after KillAfter. It measures the longest stalls of
-// confirms and deliveries from then until finish is called.
+// scheduleKill kills the victim, if any, after KillAfter. It measures the longest stalls of confirms
+// and deliveries between the kill and the call of the returned function.
 func (r *run) scheduleKill(result *report.Report) (finish func()) {
 	if r.kill == nil {
 		return func() {}

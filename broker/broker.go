@@ -92,7 +92,7 @@ type tuning struct {
 	connect         cluster.Connector
 }
 
-// newBroker returns a broker without parts.
+// newBroker returns a broker whose components are not created yet.
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
 	if t.raft.Recent == nil {
 		t.raft.Recent = recentBudget(c.MemoryLimit)

@@ -43,7 +43,7 @@ func (b events) OnAlarm(reason string) {
 	b.server.Block(reason)
 }
 
-// Use returns this broker's usage counts for the vhosts and users that have limits.
+// Use returns this broker's usage counts for each vhost and user that has limits.
 func (b events) Use() map[topology.LimitOf]topology.Use {
 	if !b.life.Ready() {
 		return nil
@@ -77,8 +77,8 @@ func (b events) OnMembers(m *topology.Members) {
 	}
 }
 
-// recheckStale asks the connections to recheck the deliveries that they hold back because their
-// channels may no longer own the messages.
+// recheckStale asks the connections to recheck their held-back deliveries. A connection holds back a
+// delivery if its channel may no longer own the message.
 func (b *Broker) recheckStale() {
 	if b.life.Ready() {
 		b.server.RecheckStale()

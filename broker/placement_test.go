@@ -50,8 +50,8 @@ func (c *moveTest) place(brokers ...uint64) {
 // connect sends later publishes through the named broker.
 func (c *moveTest) connect(name string) { c.p = bt.Confirming(c.T, c.Address(name)) }
 
-// publishNext publishes n messages and waits for their confirms. The argument "first" is the delivery
-// tag of the first confirm.
+// publishNext publishes n messages and waits for their confirms, which must begin at the given
+// delivery tag.
 func (c *moveTest) publishNext(first, n uint64) {
 	c.T.Helper()
 	for range n {

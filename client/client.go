@@ -22,7 +22,7 @@ type Client struct {
 	cancel  context.CancelFunc
 	users   sync.WaitGroup
 
-	rooms   sync.Map      // maps a waitingRoom, which holds delayed messages, to a value of type opened
+	rooms   sync.Map      // the declared waiting rooms, which hold delayed messages; key type waitingRoom, value type opened
 	opening chan struct{} // semaphore, held while a waiting room is being declared
 
 	mu struct {
@@ -35,9 +35,9 @@ type Client struct {
 }
 
 // Dial takes a comma-separated list of AMQP URLs, connects to the first broker that accepts, and
-// returns when the connection is ready. It tries each broker once within ctx; the error holds a
-// *ConnectError for each attempt. If a broker refuses the login or the vhost, Dial does not try the
-// rest. After Dial succeeds, the client reconnects automatically until Close.
+// returns when the connection is ready. It tries each broker once, until ctx ends. If all attempts
+// fail, the error holds a *ConnectError for each. If a broker refuses the login or the vhost, Dial
+// does not try the rest. After Dial succeeds, the client reconnects automatically until Close.
 //
 // Each URL includes the user and password for its broker. Write a comma inside a URL as %2C.
 func Dial(ctx context.Context, urls string, config Config) (*Client, error) {

@@ -36,7 +36,7 @@ func (p *Producer) send() {
 // feed sends messages on a channel. It returns true when the channel closes, and false when the
 // producer stops.
 func (p *Producer) feed(ch *channel, encoder *encoder) bool {
-	pipe, held := ch.session.pipe, false // The pipe is held while there is more to send.
+	pipe, held := ch.session.pipe, false // The pipe holds back its writes while there is more to send.
 	defer func() {
 		if held {
 			pipe.release()
@@ -48,7 +48,7 @@ func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 		select {
 		case <-free:
 			r, free = p.take(), nil
-		default: // The broker blocks publishers.
+		default: // The broker is blocking publishers.
 			signal(p.sent) // Wake Producer.settle, because waiting messages may time out.
 		}
 		if r == nil {
@@ -115,15 +115,15 @@ func (p *Producer) isFarAhead(sequence int64) bool {
 	return false
 }
 
-// refuse ends a message that can't be sent.
+// refuse finishes a message that can't be sent, with the given error as its result.
 func (p *Producer) refuse(r *pending, err error) {
 	p.mu.Lock()
 	defer p.unlock()
 	p.finish(r, err)
 }
 
-// posted adds a sent message to the flight list. If the send failed, posted puts the message back in
-// the waiting list.
+// posted adds a sent message to the list of messages in flight. If the send failed, the message goes
+// back to the waiting list.
 func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -189,7 +189,7 @@ func (p *Producer) recover(ch *channel) {
 }
 
 // detachChannel takes the channel out of use. It waits until Producer.settle has stopped reading
-// from the channel, and has processed all events that it has read.
+// from the channel and has processed all the events that it already read.
 func (p *Producer) detachChannel() {
 	p.mu.Lock()
 	p.mu.channel = nil

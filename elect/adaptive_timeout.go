@@ -21,8 +21,8 @@ func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	p.longestGap = max(gap, p.longestGap-time.Duration(float64(p.longestGap)*gap.Seconds()/gapMemory.Seconds()))
 }
 
-// scale stretches d, a wait within an election round, by the factor by which adapt stretches the
-// timeout. When beats are late, the answers in a round are late too.
+// scale stretches d, which is a wait within an election round. It uses the same factor as the method
+// adapt uses for the timeout. When beats are late, the answers in a round are late too.
 func (p *adaptiveTimeout) scale(d, timeout time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(p.adapt(timeout)) / float64(timeout))
 }

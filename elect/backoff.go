@@ -21,7 +21,7 @@ type backoff struct {
 	at   time.Time
 }
 
-// replaced records that a leader was replaced although the backbone still reached it.
+// replaced records that a leader was replaced although it was still reachable over the backbone.
 func (b *backoff) replaced(now time.Time, leader string) {
 	*b = backoff{useless: min(b.count(now)+1, maxBackoffDoublings), from: leader, at: now}
 }

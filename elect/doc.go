@@ -1,7 +1,6 @@
-// Package elect decides, for each group, when its leader is lost and which mirror should
-// replace it: the most caught-up one that is alive. raft holds the election itself. An
-// Elector tells the group's owner when to make raft forget the leader, campaign, or
-// transfer leadership.
+// Package elect decides, for each group, when its leader is lost and which mirror should take over:
+// the live mirror that is most caught up. The election itself is run by raft. An Elector tells the
+// group's owner when to make raft forget the leader, campaign, or transfer leadership.
 //
 // The package is pure: it has no goroutine, clock, I/O or randomness of its own. Each input carries
 // the time, and the output is a list of actions. The owner is package cluster, which passes the
@@ -19,15 +18,15 @@
 // # A round
 //
 // In a round, the mirrors of a group agree that the leader is lost and compare their log positions.
-// A beat is a leader's heartbeat. The times below are the defaults of Timing. They grow up to
-// threefold while beats arrive late.
+// A beat is a leader's heartbeat. The times below are the defaults of the type Timing. They grow up
+// to threefold while beats arrive late.
 //
 //  1. A mirror opens a round when it has had no beat for 300 ms (LeaderTimeout), or when
 //     the backbone has lost the route to the leader. It makes raft forget the leader and
 //     sends its position to the others.
-//  2. A mirror that has not heard the leader for 200 ms (JoinTimeout) joins the round, and
-//     sends its position too. A mirror that still hears the leader objects. A round needs a
-//     majority, so a single cut-off mirror cannot depose the leader.
+//  2. A mirror that has not heard from the leader for 200 ms (JoinTimeout) joins the round, and
+//     sends its position too. A mirror that still hears from the leader sends an objection. A round
+//     needs a majority, so a single cut-off mirror cannot depose the leader.
 //  3. Once every living peer has answered, or after 50 ms (GatherTimeout), each mirror
 //     ranks the positions. The best mirror campaigns at once, and retries until there is a leader.
 //     Each further mirror campaigns 150 ms later (CampaignStagger) than the one before it.
@@ -39,17 +38,17 @@
 //
 // # Useless changes
 //
-// A change of leader is useless if the former leader was only slow. Each such change doubles how
-// long the next leader may be silent (up to 900 ms), or unreachable for some brokers (up to 3.2 s).
-// The limits reset after 30 s without a useless change. A lost route to the leader always opens a
-// round at once.
+// A change of leader is useless if the former leader was only slow. Each such change doubles two
+// limits for the next leader: how long it may be silent (up to 900 ms), and how long some brokers
+// may be unable to reach it (up to 3.2 s). The limits reset after 30 s without a useless change.
+// A lost route to the leader always opens a round at once.
 //
 // # Quiescent groups
 //
-// A group that has been idle for half a second is quiescent: its leader's beats say so, and its
-// loops and electors stop ticking. A [Watch] receives the beats for all quiescent groups of a
-// broker. It wakes a group's elector when the beat changes, or after 180 ms without a beat. So a
-// lost leader is detected as quickly as in an active group.
+// A group that has been idle for half a second is quiescent: its leader marks the beats as quiescent,
+// and the group's loops and electors stop ticking. A [Watch] receives the beats for all quiescent
+// groups of a broker. It wakes a group's elector when the beat changes, or after 180 ms without a
+// beat. So a lost leader is detected as quickly as in an active group.
 //
 // # A link is cut
 //
@@ -58,8 +57,8 @@
 // broker still hears the leader. So brokers exchange lists of the peers that they can't reach, and
 // the owner counts how many living brokers miss each broker (LocalState.Missed).
 //
-// A leader that has been missed for 200 ms (missedTime) transfers leadership to the least missed
-// mirror, if fewer brokers miss that mirror than miss the leader. Balancing later returns leadership
+// If a leader has been missed for 200 ms (missedTime), it transfers leadership to the mirror that the
+// fewest brokers miss, provided that more brokers miss the leader. Balancing later returns leadership
 // to the preferred leader, unless that broker was missed within the last Timing.BalanceCooldown.
 // This cooldown doubles each time, so a flapping link causes fewer and fewer transfers.
 //
@@ -68,27 +67,28 @@
 //
 // # Ack quorums below a majority
 //
-// A message may be confirmed once n disks have it, where 1 < n < majority. A majority may then
-// lack a confirmed message. The winner therefore needs the positions of N−n+1 of the N members,
-// because any n members include at least one member of that set (Flexible Paxos: Howard, Malkhi and
-// Spiegelman 2016, section 3).
+// A message may be confirmed once n disks have it, where 1 < n < majority. In that case, a majority
+// of the N members may lack a confirmed message. The winner of a round therefore needs the positions
+// of N−n+1 members: a set of that size always includes one of the n members that have the message
+// (Flexible Paxos: Howard, Malkhi and Spiegelman 2016, section 3).
 //
-// Such a position counts only when it is fenced: the mirror refuses leaders of terms below
-// the round's number (the action Fence) before it sends the position. Otherwise the old leader
-// could confirm messages with that mirror after the comparison. The fence has to survive a
-// restart for the same reason. A fence cannot be undone, so a mirror sets it only when a
-// majority agrees that the leader is lost. After 5 s (FenceTimeout) without enough fenced
-// positions, the best known mirror campaigns, and the promotion counts as unclean.
+// Such a position counts only when it is fenced: before the mirror sends the position, it begins to
+// refuse leaders whose terms are below the round's number (the action Fence). Without the fence, the
+// old leader could use that mirror to confirm more messages after the positions were compared. The
+// fence has to survive a restart for the same reason. A fence cannot be undone, so a mirror sets it
+// only when a majority agrees that the leader is lost. After 5 s (FenceTimeout) without enough fenced
+// positions, the mirror with the best known position campaigns. Its promotion to leader counts as
+// unclean, which means that a confirmed message may be lost.
 //
 // In groups without such quorums, the mirrors of a round also stop listening to the old leader
 // (Elector.RefusesBelow). But they listen again if the round loses its majority.
 //
 // # Messages
 //
-// Integers are uvarints. A string is a uvarint length and the bytes. A datagram has one beat for
-// each group that its sender leads, or any number of messages.
+// Integers are uvarints. A string is a uvarint length followed by the bytes. A datagram holds either
+// one beat for each group that its sender leads, or any number of messages.
 //
-//	beats:     1 | 'b' | n × { group | term | position term | position index }
+//	           1 | 'q' | n × { the same four fields | 1 if the group is quiescent, else 0 }
 //	           1 | 'q' | n × { the same | 1 if the group is quiescent, else 0 }
 //	messages:  1 | 'm' | n × { kind | group | term | round | position term | position index
 //	                           | flags | reason | name | promotion if kind is Elected }

@@ -97,9 +97,10 @@ func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	return nil
 }
 
-// replaceLog completes a checkpoint that replaces the group's log. It blocks compaction meanwhile.
-// A replacement covers only the records before a certain sequence number. If compaction copied a
-// replaced entry, the copy would get a later number, and the entry would reappear at the next Open.
+// replaceLog completes a checkpoint that replaces the group's log. It blocks compaction meanwhile,
+// because the checkpoint invalidates only the records before a certain sequence number. If
+// compaction copied a replaced entry, the copy would get a later number, and the entry would
+// reappear at the next Open.
 func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	l.compactor.compacting.Lock()
 	defer l.compactor.compacting.Unlock()
@@ -127,10 +128,11 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	}})
 }
 
-// replacementFor decides whether a checkpoint at a position continues the group's log. If the
-// checkpoint does not, the last element of the returned list describes the records that it
-// replaces. The other elements are earlier replacements. Each checkpoint repeats an earlier
-// replacement as long as the replaced records may still be on disk.
+// replacementFor decides whether a checkpoint at a position continues the group's log or replaces
+// it. It returns a list of replacements, each of which describes records that a checkpoint has
+// replaced. If this checkpoint replaces the log, its own replacement is the last element. The other
+// elements come from earlier checkpoints: each checkpoint repeats an earlier replacement as long as
+// the replaced records may still be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -384,8 +386,8 @@ func (r *recovery) loadCheckpoints() error {
 		}
 		r.catalog.restore(c)
 	}
-	// From now on entries that a checkpoint covers may be dropped, so the checkpoint's name must be
-	// durable. The process that renamed the file may have died before it synced the directory.
+	// From now on, the log may drop entries that a checkpoint covers, so the checkpoint's file name must
+	// be durable. The process that renamed the file may have died before it synced the directory.
 	return r.files.syncDir(filepath.Join(r.dir, checkpointsName))
 }
 

@@ -21,7 +21,7 @@ type damage struct {
 
 // scanSegment verifies the checksum of each record of a segment file, and calls fn for the record.
 // It stops at the end of the file, or when fn returns an error. It also stops at the first invalid
-// record, and returns what is wrong with it. Memory is bounded, whatever the size of a record.
+// record, and describes the damage. Its memory use is bounded, whatever the size of a record.
 func scanSegment(path string, first uint64, fn func(record) error) (*damage, error) {
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
@@ -141,14 +141,15 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 	return &damage{offset: s.offset, reason: fmt.Errorf(format, arguments...)}
 }
 
-// checkTorn returns nil if an invalid record in the newest segment is a torn tail. It returns a
-// *DamagedError if a valid "synced record" (kindSynced) follows, because that proves that the invalid
-// record was durable. A message body can't contain a valid synced record, since a record's checksum
-// covers its place in the segment. O(bytes).
+// checkTorn returns nil if an invalid record in the newest segment is a torn tail (a write that a
+// crash left incomplete). A "synced record" (kindSynced) says that all earlier records are durable.
+// If a valid synced record follows the invalid record, checkTorn therefore returns a *DamagedError.
+// A message body can't contain a valid synced record, since a record's checksum covers the record's
+// place in the segment. The cost is O(bytes).
 func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
-	// sector. Such a record says only that the valid records before it were synced. So start the search
-	// one synced record's length later. That can't skip another record, because no record is shorter.
+	// sector. Such a record says only that the valid records before it were synced. So the search skips
+	// the length of one synced record. That can't skip another record, because no record is shorter.
 	from := bad.offset + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {

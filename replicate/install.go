@@ -13,13 +13,14 @@ import (
 // This file handles snapshots. A snapshot is a checkpoint of the leader, sent to a mirror that
 // needs entries which the log no longer has.
 //
-// raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used, for two reasons. A snapshot
-// may have gigabytes, so the Nodes' owners transfer it. And with a mirror in StateSnapshot, the leader
-// waits for a report that may get lost. Instead the leader's Storage never has a snapshot, so raft
-// keeps probing the mirror.
+// raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used, for two reasons. First,
+// a snapshot may be gigabytes in size, so the Nodes' owners transfer it. Second, while a mirror is in
+// StateSnapshot, the leader waits for a report that may get lost. Instead, the leader's Storage never
+// has a snapshot, so raft keeps probing the mirror.
 //
 // When the transfer is complete, the mirror's owner gives the snapshot's metadata to its local
 // raft. raft's response lets the current leader resume replication after the snapshot.
+// In the diagram, (at) is the snapshot's position in the log.
 //
 //	leader's owner                           mirror's owner
 //	NeedSnapshot → mirror
@@ -52,8 +53,8 @@ func (n *Node) NeedSnapshot(dst []uint64) []uint64 {
 }
 
 // SnapshotStarted records that a snapshot at a position is being sent to a mirror. Until
-// SnapshotEnded, or the end of this leadership, RetainFrom does not pass the position
-// and NeedSnapshot does not return the mirror.
+// SnapshotEnded is called or this member stops leading, the result of RetainFrom does not advance
+// past that position, and NeedSnapshot does not return the mirror.
 func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
 	if n.role == Leader {
 		n.snapshots[to] = at.Index
@@ -86,14 +87,14 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 // Install makes raft adopt a snapshot at a position that the group has committed. The owner has
 // already received the snapshot's state, members and live message bodies.
 //
-// If it returns true:
+// If Install returns true:
 //  1. The state machine now has the snapshot's state: the next entry to be applied is
 //     at.Index+1.
 //  2. The owner replaces the group's entries in the log with the checkpoint, and calls
 //     Installed once that is durable.
 //  3. Until then the Node hands nothing to the log.
 //
-// If it returns false there is nothing to do: this member has the entries up to the
+// If Install returns false, there is nothing to do: this member already has the entries up to the
 // position, and raft tells the leader so.
 //
 // Errors: ErrInstalling while another snapshot is being installed or an Advance is due;

@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// Input that decodes must encode back to the same bytes. The exception is values that have several
-// encodings, which differ in the order and repetition of table keys, the types l and L, the byte for
-// true, unused bits or reserved fields. For such values, a second round trip must change neither the
-// value nor the bytes.
+// Input that decodes must encode back to the same bytes, except for values that have several
+// encodings. Such encodings differ in the order and repetition of table keys, the type codes 'l' and
+// 'L', the byte that stands for true, unused bits, or reserved fields. For these values, a second
+// round trip must change neither the value nor the bytes.
 
 func FuzzTable(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 1))

@@ -20,10 +20,10 @@ func (id MethodID) Method() uint16 { return uint16(id) }
 // Method is implemented by pointers to the generated method structs.
 type Method interface {
 	ID() MethodID
-	// Parse decodes the arguments, which must fill b. The error is an *Error.
+	// Parse decodes the arguments, which must take up all of b. Any error is an *Error.
 	Parse(b []byte) error
 	// Append appends the encoded arguments.
-	// REQUIRES: short strings ≤ 255 bytes, tables that AppendTable accepts.
+	// REQUIRES: short strings have at most 255 bytes, and AppendTable accepts all tables.
 	Append(dst []byte) []byte
 }
 
@@ -183,7 +183,8 @@ func appendLong[T string | []byte](dst []byte, s T) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(len(s))), s...)
 }
 
-// appendMustTable appends a table that the caller built or parsed. It panics if that fails.
+// appendMustTable appends a table that the caller built or parsed. It panics if the table can't be
+// encoded.
 func appendMustTable(dst []byte, t Table) []byte {
 	dst, err := AppendTable(dst, t)
 	if err != nil {

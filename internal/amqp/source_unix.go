@@ -59,7 +59,7 @@ func (s *socketSource) read(r *Reader) (int, error) {
 		waited := s.empty
 		if waited {
 			s.empty = false
-			r.slot.Begin() // Begin may block, so it is not called in tryRead, where it would also block Close.
+			r.slot.Begin() // Begin may block. It is not called in tryRead, because blocking there would also block Close.
 		}
 		if err == nil {
 			err = s.err

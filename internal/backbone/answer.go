@@ -12,7 +12,7 @@ import (
 const (
 	answerFollows byte = 1 + iota // the rest is the answer
 	answerPending                 // the request is still being processed
-	answerNone                    // this broker has no answer, but another broker may have one
+	answerNone                    // the replying broker has no answer, but another broker may have one
 	answerFails                   // permanent failure; the rest is the reason
 )
 
@@ -57,8 +57,8 @@ func (b *Backbone) startAnswering() {
 	}
 }
 
-// asked handles a request and may retain its bytes. It runs on the goroutine that receives the
-// heartbeats (the traffic class Beats).
+// asked handles a request, and may retain the request's bytes. It runs on the goroutine that receives
+// the heartbeats (the traffic class Beats).
 func (b *Backbone) asked(reply string, request []byte) {
 	if !b.enter() {
 		return

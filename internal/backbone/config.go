@@ -35,7 +35,7 @@ type Config struct {
 	// len(Founders) to 63.
 	Slots map[string]uint8
 	// Listen is the address for routes (host:port). Default: this broker's address in Peers.
-	// Without TLS and Secret it must be a loopback address.
+	// If neither TLS nor Secret is set, it must be a loopback address.
 	Listen string
 	// Cluster names the cluster: letters, digits, '-' and '_'. Default "mirrormq".
 	Cluster string
@@ -54,15 +54,15 @@ type Config struct {
 	NATS string
 
 	// Answer handles a request from a broker that has no slot yet (see Ask), and returns at most
-	// MaxPayload bytes. A nil result makes the sender retry, at another broker if possible. Answer
-	// runs on its own goroutine and may take seconds. Close cancels its context and waits for it.
-	// Default: no broker can join.
+	// MaxPayload bytes. A nil result makes the sender retry, at another broker if possible. Answer runs
+	// on its own goroutine and may take seconds. Close cancels the call's context and waits for the
+	// call to return. Default: no broker can join.
 	Answer func(ctx context.Context, request []byte) []byte
 
 	// Handler gets everything that arrives. Required.
 	Handler Handler
-	// HoldBroken lists the classes whose broken links refuse messages with ErrHeld until Reopen. This
-	// lets the owner resend lost messages, in order, before any newer ones.
+	// HoldBroken lists traffic classes. A broken link of such a class refuses messages with ErrHeld until
+	// Reopen is called. This lets the owner resend lost messages, in order, before any newer ones.
 	HoldBroken []Class
 
 	// MaxPayload bounds one publish, in bytes. At most 8 MiB. Default 1 MiB.
@@ -74,10 +74,10 @@ type Config struct {
 	Part int
 	// MaxMessage bounds a message in bytes. Default 256 MiB.
 	MaxMessage int
-	// Window bounds, for each link, the bytes that are in flight or not yet consumed
-	// by the receiver's owner. Each message counts 64 bytes more than its length. A
-	// message larger than three quarters of the window is accepted when at most a quarter of the
-	// window is in use, so that even a busy link accepts such a message. Default 16 MiB.
+	// Window bounds, for each link, the bytes that are in flight or not yet consumed by the receiver's
+	// owner. Each message counts as its length plus 64 bytes. A very large message (more than three
+	// quarters of the window) is accepted as soon as at most a quarter of the window is in use, so that
+	// even a busy link accepts it. Default 16 MiB.
 	Window int
 	// Transit bounds, for each link, the bytes that have been written but have not arrived yet. Keep it
 	// small enough that these bytes pass through the route within the route's write deadline of 1 s,
@@ -85,9 +85,9 @@ type Config struct {
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// A broker that runs version 0.1.0 ignores hellos (the periodic frames that show that a broker is
-	// alive) if they offer detours. Such a broker can therefore come up as a peer only while Detours
-	// returns false.
+	// Hellos are the periodic frames that show that a broker is alive. A broker that runs version 0.1.0
+	// ignores hellos that offer detours. Such a broker can therefore come up as a peer only while
+	// Detours returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.

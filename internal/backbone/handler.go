@@ -8,10 +8,10 @@ import (
 // Class is a kind of traffic, with its own NATS account and connections.
 type Class uint8
 
-// The classes. Beats carries small, urgent messages: beats, elector messages and the backbone's own
-// hellos. Replication carries the logs. Gateway carries submissions and deliveries. Transfer
-// carries catch-up data for lagging mirrors, which can be gigabytes and must not delay other
-// traffic.
+// The classes. Beats carries small, urgent messages: leaders' heartbeats, election messages and the
+// backbone's own keepalives (hellos). Replication carries the logs. Gateway carries submissions and
+// deliveries. Transfer carries catch-up data for lagging mirrors, which can be gigabytes and must
+// not delay other traffic.
 const (
 	Beats Class = iota
 	Replication
@@ -40,8 +40,8 @@ type Handler interface {
 	// Message delivers the next message on the link from a peer, in the order of the peer's SendLink
 	// calls. The handler must call Backbone.Consumed for each message.
 	Message(c Class, from string, payload []byte)
-	// LinkReset reports that an incoming link has a new generation, so messages may be missing at
-	// this point in the stream. It runs on the goroutine that calls Message.
+	// LinkReset reports that an incoming link has restarted with a new generation, so messages may be
+	// missing at this point in the stream. It runs on the goroutine that calls Message.
 	LinkReset(c Class, from string)
 	// LinkBroken reports that messages already passed to SendLink for the peer may have been lost. The
 	// loss may affect all messages from some point on.
@@ -52,8 +52,8 @@ type Handler interface {
 	// PeerUp says that this broker and a peer hear each other. PeerUp and PeerDown are
 	// called on one goroutine for all peers.
 	PeerUp(name string, incarnation uint64)
-	// PeerDown says that a peer has announced its stop, that its route is lost, or that it was silent
-	// for Config.Silence. The peer's links are already broken when PeerDown is called.
+	// PeerDown says that a peer has announced that it is stopping, that the route to it is lost, or that
+	// it was silent for Config.Silence. The peer's links are already broken when PeerDown is called.
 	PeerDown(name string)
 }
 
@@ -85,7 +85,7 @@ type Refusal struct {
 // error of any refusal.
 type SendError struct{ Refusals []Refusal }
 
-// Error names each refused recipient.
+// Error names each recipient that did not get the message.
 func (e *SendError) Error() string {
 	s := "backbone: not sent"
 	for _, r := range e.Refusals {

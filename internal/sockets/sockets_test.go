@@ -32,7 +32,7 @@ func TestTheOldestNewcomerIsEvictedAtTheLimit(t *testing.T) {
 		l.Keep(kept)
 		next, _ := newSocket()
 		if l.Add(next) {
-			t.Error("a newcomer was evicted before newcomerTime had passed")
+			t.Error("a newcomer (a socket without a call of Keep) was evicted before newcomerTime had passed")
 		}
 		<-time.After(newcomerTime)
 		if !l.Add(next) {

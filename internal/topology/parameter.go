@@ -66,7 +66,7 @@ func (o putParameter) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendPutParameter stores a parameter, or deletes it if the value is empty.
+// AppendPutParameter appends an op that stores a parameter, or deletes it if the value is empty.
 func AppendPutParameter(dst []byte, p Parameter) []byte {
 	dst = append(dst, byte(opPutParameter))
 	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {
@@ -75,7 +75,8 @@ func AppendPutParameter(dst []byte, p Parameter) []byte {
 	return dst
 }
 
-// ClusterName returns the configured cluster name, else the first broker's name, else "".
+// ClusterName returns the configured cluster name. If none is configured, it returns the first
+// broker's name, or "" if there are no brokers.
 func (s *State) ClusterName() (name string) {
 	if value, named := s.parameters[parameterKey{"", ClusterNameParameter}]; named && json.Unmarshal([]byte(value), &name) == nil && name != "" {
 		return name

@@ -50,8 +50,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 	return v
 }
 
-// sorted sorts items by a field of their views. The sort is stable. To get the field, the function
-// builds the view of every item. If shouldAbort returns true, it gives up and returns false.
+// sorted sorts items by a field of their views. The sort is stable. To get the field, it builds the
+// view of every item. It gives up and returns false as soon as shouldAbort returns true.
 func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {

@@ -19,8 +19,8 @@ import (
 )
 
 // A session is a cookie with the user's name, an expiry time and a signature that every broker of
-// the cluster can check. The signature covers the user's password hash, tags and session epoch, so
-// changing any of them ends the session.
+// the cluster can check. The signature covers the user's password hash, tags and session epoch (a
+// number that changes at sign-out), so changing any of them ends the session.
 
 const (
 	loginPath = apiPrefix + "login"
@@ -146,8 +146,8 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 }
 
 // signOut ends all of the user's sessions, because copies of a cookie are indistinguishable. Ending
-// the sessions needs a majority of the brokers. signOut deletes the browser's cookie even if there
-// is no majority.
+// the sessions needs a majority of the brokers, but the browser's cookie is deleted even without a
+// majority.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -168,7 +168,7 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// ownPermission holds the viewer's permissions in one vhost.
+// ownPermission holds the requesting user's permissions in one vhost.
 type ownPermission struct {
 	Vhost     string `json:"vhost"`
 	Configure string `json:"configure"`
@@ -176,7 +176,8 @@ type ownPermission struct {
 	Read      string `json:"read"`
 }
 
-// ownPermissions lists the viewer's permissions, so that the web page offers only allowed actions.
+// ownPermissions lists the requesting user's permissions, so that the web page offers only allowed
+// actions.
 func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	own := []ownPermission{}
 	for _, p := range s.config.Source.Permissions() {

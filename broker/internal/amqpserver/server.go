@@ -40,13 +40,13 @@ type Config struct {
 	Cluster          Cluster
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
-	// Bodies returns a reader of message bodies for one goroutine. The reader releases the slot while
-	// it is blocked. ctx cancels the reader's waits for other brokers.
+	// Bodies returns a reader of message bodies for one goroutine. The reader releases the goroutine's
+	// processor slot while it is blocked. ctx cancels the reader's waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
-	// CallContext bounds how long a method may wait for other brokers. The context's cause explains a
-	// timeout. By default there is no timeout.
+	// CallContext bounds how long an AMQP method may wait for other brokers. The context's cause
+	// explains a timeout. By default there is no timeout.
 	CallContext boundContext
 }
 
@@ -57,11 +57,13 @@ type Cluster interface {
 	ClientAddresses(client net.Addr) []any
 	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
 	UseElsewhere(topology.LimitOf) topology.Use
-	// AnnounceSoon is called when the local counts change for a vhost or user with limits.
+	// AnnounceSoon is called when this broker's number of connections or channels changes for a vhost
+	// or user that has limits.
 	AnnounceSoon()
 }
 
-// churn counts opens, closes and declares since the broker started.
+// churn counts the connections and channels that were opened and closed, and the queues that were
+// declared, since the broker started.
 type churn struct {
 	opened, closed                 atomic.Uint64 // connections
 	channelsOpened, channelsClosed atomic.Uint64
@@ -118,8 +120,8 @@ func New(metadata Metadata, config Config) *Server {
 	return s
 }
 
-// SetCopies sets the number of copies of each queue. When that number changes, call SetCopies
-// before the topology's version changes, because routes are cached until the next version.
+// SetCopies sets the number of copies of each queue. When that number changes, call SetCopies before
+// the topology's version changes, because connections cache their routes until the next version.
 func (s *Server) SetCopies(n int) {
 	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)
 	s.quorums.Store(&quorums)
@@ -234,8 +236,8 @@ func (s *Server) newConnection(socket net.Conn) *connection {
 }
 
 // Stop closes the listeners, closes every connection with 320 CONNECTION_FORCED and the reason, and
-// waits until all connections have ended. If ctx ends first, Stop closes their sockets. Stop does
-// not wait for clients to close the sockets of connections that have ended.
+// waits until all connections have ended. If ctx ends first, Stop closes their sockets. Once a
+// connection has ended, Stop does not wait for the client to close its side of the socket.
 func (s *Server) Stop(ctx context.Context, reason string) {
 	defer s.closingSockets.close()
 	s.mu.Lock()

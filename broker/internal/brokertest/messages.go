@@ -57,7 +57,7 @@ func LastDeath(d amqp091.Delivery) string {
 	return fmt.Sprint(death["queue"], " ", death["reason"], " ", death["count"])
 }
 
-// Texts returns one message for each word in bodies.
+// Texts returns one message for each word of its argument, with that word as the body.
 func Texts(bodies string) (messages []amqp091.Publishing) {
 	for body := range strings.FieldsSeq(bodies) {
 		messages = append(messages, amqp091.Publishing{Body: []byte(body), ContentType: "text/plain"})
@@ -92,8 +92,8 @@ func ExpiresAfter(milliseconds int32) amqp091.Table { return amqp091.Table{"x-ex
 // SingleActive holds the arguments of a queue with a single active consumer.
 var SingleActive = amqp091.Table{"x-single-active-consumer": true}
 
-// ExpectRange expects messages whose bodies are the numbers from first to last-1, in order. It acks
-// them and returns the final delivery.
+// ExpectRange expects messages whose bodies are the numbers in the half-open range [first, last), in
+// order. It acks them and returns the final delivery.
 func ExpectRange(t *testing.T, deliveries <-chan amqp091.Delivery, first, last int) (d amqp091.Delivery) {
 	t.Helper()
 	for i := first; i < last; i++ {

@@ -52,7 +52,7 @@ func (t *table[K, V]) keysOf(id queue.ChannelID) []K {
 
 func (f *consumer) channelID() queue.ChannelID { return f.Channel }
 
-// channelID returns 0 for a call that names no channel.
+// channelID returns the channel that the call refers to, or 0 if there is none.
 func (w *call) channelID() queue.ChannelID {
 	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
 }

@@ -11,8 +11,8 @@ const (
 	// broker has no copy of the group, the leader has the bodies in memory, and the link has room.
 	// Other bodies are fetched before they are written to the consumer's socket.
 	MaxInlineBytes = 1 << 20
-	// maxKeptInline bounds the unwritten bodies that a Client keeps, in case consumers stop reading.
-	// Dropped bodies are fetched when needed.
+	// maxKeptInline bounds the bytes of the bodies that a Client keeps until they are written to the
+	// consumers, in case consumers stop reading. Dropped bodies are fetched when needed.
 	maxKeptInline = 16 << 20
 	// inlineOverhead is the approximate memory overhead per kept body.
 	inlineOverhead = 256

@@ -18,9 +18,9 @@ import (
 const maxMade = 1000
 
 // Import applies a set of ops atomically, including ops that register queues. It assigns ids and
-// groups to the queues, and then calls its function argument to encode the ops. Like DeclareQueue, it
-// creates the queues in their groups before it submits the ops. The size is an estimate of the memory
-// that the new objects need.
+// groups to the queues, and then calls the given function to encode the ops. Like DeclareQueue, it
+// creates the queues in their groups before it submits the ops. The size argument is an estimate of
+// the memory that the new objects need.
 //
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
 // error although the ops took effect.

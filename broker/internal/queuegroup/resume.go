@@ -18,8 +18,8 @@ import (
 //  2. BeginResume: the gateway has reconnected, and reports its channels, their consumers and
 //     their messages.
 //  3. FinishResume: if the gateway doesn't report a message that the leader has delivered, the
-//     message was lost on the link. It is sent again, to the same consumer. If the gateway doesn't
-//     report a channel or consumer, that channel or consumer was closed meanwhile.
+//     message was lost on the link. The leader sends it again, to the same consumer. If the gateway
+//     doesn't report a channel or consumer, that channel or consumer was closed meanwhile.
 
 // resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
@@ -104,7 +104,7 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 		return nil
 	}
 	var unwritten idset.Set
-	if c != nil { // The answer to the consumer's detach was lost, so the gateway detaches it again.
+	if c != nil { // The answer to the gateway's request to detach this consumer was lost, so the gateway repeats the request.
 		g.consumers.remove(c)
 		unwritten = c.unwritten
 	}
@@ -115,14 +115,15 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	return err
 }
 
-// restoreUnacked assigns to a channel the unacked messages that its gateway reports. It refuses
-// messages that are gone or belong to another channel. It tells the gateway which messages it
-// refused, and returns them. id is the consumer that got the messages, or 0 for basic.get.
+// restoreUnacked assigns to a channel the unacked messages that the channel's gateway reports.
+// Messages that are gone or belong to another channel are refused: restoreUnacked reports them to the
+// gateway and returns them. id is the consumer that got the messages, or 0 for basic.get.
 func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range) (refused []entry.Range) {
 	if len(held) == 0 {
 		return nil
 	}
-	// The messages of a dropped session may already have been copied to the queue's next group.
+	// If the session was dropped, its messages may already have been copied to the group that the
+	// queue is relocating to.
 	if refused = held; !g.state.Departed(q) || !g.MayBeReassigned(s.gateway.ID()) {
 		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
 	}
@@ -151,13 +152,13 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	return refused
 }
 
-// FinishResume is called when a gateway has finished its report, even if the gateway is new to this leader.
-// FinishResume resends the deliveries that were lost on the link, and resumes delivering.
+// FinishResume is called when a gateway has finished its report, even if the gateway is new to this
+// leader. It resends the deliveries that were lost on the link, and resumes delivering.
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
 	if g.config.Cluster != nil && !g.server.Recovering() {
-		// The gateway's broker may have just started. An empty entry gives the group's time to that
-		// broker's copy.
+		// The gateway's broker may have just started. Submit an empty entry, so that the copy on that
+		// broker learns the group's time.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)
@@ -202,8 +203,8 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	}
 }
 
-// removeCancelled removes a channel's consumers that were cancelled while the link was broken. It
-// requeues the lost no-ack deliveries of all the channel's cancelled consumers.
+// removeCancelled removes a channel's consumers that were cancelled while the link was broken. For
+// every cancelled consumer of the channel, it requeues the no-ack deliveries that were lost on the link.
 func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(g.consumers.byChannel[channel]) {
 		_, told := r.consumers[c.ID]
@@ -234,7 +235,7 @@ func (g *Group) appendUnwritten(lost []queue.Delivery, channel queue.ChannelID, 
 			for id := each.First; id <= each.Last; id++ {
 				if d, ok := g.dispatcher.Resend(c.ID, id); ok {
 					lost = append(lost, d)
-				} else { // The message was written and is settled.
+				} else { // The message was already written to the client, and is settled.
 					c.unwritten.Remove(entry.Range{First: id, Last: id})
 				}
 			}

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The file is never synced, so a page whose write failed may read back as the disk's old content.
+// The state file is never synced. If the write of a page fails, a later read of that page may return
+// the disk's old content.
 func TestCorruptedStateFileIsRefused(t *testing.T) {
 	s, err := newStateFile(t.TempDir())
 	if err != nil {
@@ -27,7 +28,7 @@ func TestCorruptedStateFileIsRefused(t *testing.T) {
 		}
 		return io.ReadAll(content)
 	}
-	for range 2 { // The receiver reads it twice: for the state machine and for the log.
+	for range 2 { // The receiver reads the file twice: for the state machine and for the log.
 		if b, err := read(); err != nil || !bytes.Equal(b, came) {
 			t.Fatalf("read %d bytes, want the %d written bytes unchanged (error %v)", len(b), len(came), err)
 		}

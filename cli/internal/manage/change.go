@@ -40,8 +40,8 @@ type clusterChange struct {
 	body any
 	what string // describes the change, such as "b3 is being drained"
 	undo string // the command that reverts the change, if any
-	// left describes the remaining work, or returns "" when the change is done. It returns
-	// an error if the change can't finish.
+	// left is a function that describes the remaining work, or returns "" when the change is done.
+	// It returns an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
 	// If the change shuts down a broker, this field holds the broker's name. That broker can't report
 	// the progress.
@@ -54,8 +54,8 @@ var errOvertaken = errors.New("a later change has overtaken this one")
 // errLeaves is returned when the broker that responds is the one being removed.
 var errLeaves = errors.New("it stops when it is removed, so it can't report the result")
 
-// ask calls fn for the first broker that responds, is not shut down by this change, and is not cut
-// off from the other brokers.
+// ask calls fn for the first broker that responds, will not be shut down by this change, and is not
+// cut off from the other brokers.
 func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api.Client, *httpapi.Cluster) error) error {
 	return api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		v := &httpapi.Cluster{}
@@ -188,8 +188,8 @@ func rebalancingLeft(v *httpapi.Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-// isDrained reports whether a draining broker may be stopped, because it has handed over all the
-// leadership and copies that it can.
+// isDrained reports whether a draining broker may be stopped, because it has handed over as many
+// leader roles and copies as it can.
 func isDrained(v *httpapi.Cluster, b *httpapi.Broker) bool {
 	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
 }

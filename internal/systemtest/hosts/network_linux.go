@@ -81,8 +81,8 @@ func (n *Network) Hosts() (hosts []testcluster.Host) {
 	return hosts
 }
 
-// Lose drops a percentage of the packets from one host to another. 100 cuts that direction, and 0
-// restores it.
+// Lose drops a percentage of the packets from one host to another. A percentage of 100 cuts that
+// direction, and 0 restores it.
 func (n *Network) Lose(percent, from, to int) error {
 	n.lost[direction{from, to}] = percent
 	h := n.hosts[to]
@@ -134,7 +134,7 @@ func run(commands ...string) error {
 	return nil
 }
 
-// This helper returns a prerequisite of NewNetwork that this process lacks, or "".
+// missing returns a prerequisite of NewNetwork that this process lacks, or "".
 func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
