@@ -9,13 +9,13 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-func TestAGapCountsFromTheLastEventBeforeItWasArmed(t *testing.T) {
+func TestGapIncludesTimeSinceLastEventBeforeMeasuringStarts(t *testing.T) {
 	var g gap
 	for _, at := range []int64{10, 500, 510} {
 		g.note(at)
 	}
 	if g.longest.Load() != 0 {
-		t.Errorf("the longest gap is %d before arming, want 0", g.longest.Load())
+		t.Errorf("the longest gap is %d before measuring starts, want 0", g.longest.Load())
 	}
 	g.armed.Store(true)
 	for _, at := range []int64{600, 640, 650} {

@@ -82,8 +82,8 @@ func (c *catchupTest) publishBodies(queue string, bodies ...[]byte) {
 	}
 }
 
-// miss drops the raft messages to the running mirror until the mirror has missed more entries than
-// the log retains. It returns the last index that the mirror had before the gap.
+// miss keeps the mirror running, but drops the raft messages to it until it has missed more entries
+// than the log retains. The result is the last index that the mirror had before the gap.
 func (c *catchupTest) miss() (missed uint64) {
 	c.T.Helper()
 	c.dropRaftFrom(c.leader, c.away)
@@ -150,13 +150,13 @@ func (c *catchupTest) arriving() {
 	}
 }
 
-// installed waits until the mirror's log has a checkpoint beyond the missed index.
+// installed waits until the mirror's log has a checkpoint beyond the given index.
 func (c *catchupTest) installed(missed uint64) {
 	c.T.Helper()
 	c.Eventually("the mirror to install a checkpoint", func() bool { return c.Brokers[c.away].Log().Floor(1).Index > missed })
 }
 
-// serve makes the mirror the leader and checks that it delivers all waiting messages.
+// serve makes the mirror the leader, and checks that this new leader delivers all waiting messages.
 func (c *catchupTest) serve() {
 	c.T.Helper()
 	c.Transfer(bt.FirstGroup, c.away)
@@ -168,7 +168,7 @@ func (c *catchupTest) serve() {
 	}
 	for i, body := range c.waiting {
 		if d, ok := <-deliveries; !ok || !bytes.Equal(d.Body, body) {
-			c.T.Fatalf(bt.BrokenPromise+"message %d is %.30q (%v), want %.30q", i, d.Body, ok, body)
+			c.T.Fatalf(bt.BrokenPromise+"message %d is %.30q (received: %v), want %.30q", i, d.Body, ok, body)
 		}
 	}
 }

@@ -15,8 +15,7 @@ const (
 // returnsBuffer is how many returned messages a channel buffers.
 const returnsBuffer = 256
 
-// channel is a producer's AMQP channel on one connection. Only the producer's
-// send method publishes on it.
+// channel is a producer's AMQP channel on one connection. Only Producer.send publishes on it.
 type channel struct {
 	*amqp.Channel
 	session *session
@@ -90,7 +89,8 @@ type ids struct {
 	buffer []byte
 }
 
-// of returns the message id for a sequence number. On a cache miss it generates the next idsAhead ids.
+// of returns the message id for a sequence number. On a cache miss it fills the cache with idsAhead
+// consecutive ids.
 func (i *ids) of(producer string, sequence int64) string {
 	if i.first == 0 || sequence < i.first || sequence >= i.first+idsAhead {
 		i.first, i.buffer = sequence, i.buffer[:0]
@@ -114,8 +114,8 @@ func (e *encoder) headersOf(m *Message, sequence int64) Headers {
 	for name, value := range m.Headers {
 		e.headers[name] = value
 	}
-	// A consumed message that is forwarded still has its first producer's headers. If they were kept,
-	// the broker would drop the message as a duplicate.
+	// A message that was consumed and is published again still has its first producer's headers. If
+	// these headers were kept, the broker would drop the message as a duplicate.
 	delete(e.headers, producerHeader)
 	delete(e.headers, sequenceHeader)
 	if e.producer != nil {
@@ -140,7 +140,7 @@ func (p *Producer) open() *channel {
 		if err == nil {
 			return ch
 		}
-		// Usually the connection has just broken. Otherwise, the connection has no free channel.
+		// The usual cause is that the connection has just broken. The other is that it has no free channel.
 		p.client.config.Logger.Debug("no channel to publish on", "broker", s.from.address, "reason", err)
 		if s.pause(p.running, pauses.pause()) != nil {
 			return nil

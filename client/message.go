@@ -15,8 +15,8 @@ const maxShort = 255
 // Message is a message to publish, or the content of a delivery. Only a routing key or an exchange
 // is required.
 type Message struct {
-	// Exchange routes the message by RoutingKey. The default exchange "" routes it to the queue named
-	// RoutingKey.
+	// Exchange routes the message by RoutingKey. The default exchange "" routes it to the queue whose
+	// name equals RoutingKey.
 	Exchange, RoutingKey string
 	Body                 []byte
 	Headers              Headers
@@ -37,19 +37,19 @@ type Message struct {
 	// TTL is how long the message may wait in a queue, in whole milliseconds. With 0, only the
 	// queue's TTL applies.
 	TTL time.Duration
-	// Delay is how long the message waits before it is routed, at most 47 days. It is rounded up by
-	// less than 1/64 of its value, and can't be combined with TTL.
+	// Delay is how long the message waits before it is routed, at most 47 days. The delay is rounded
+	// up by less than 1/64 of its value, and can't be combined with TTL.
 	//
 	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, and arrives as a
 	// dead letter from that queue (header x-death). The client declares the queue, and the broker
-	// deletes it a day after its last use. Publish returns once the message is in that queue. If the
-	// message is unroutable after the delay, it is dropped.
+	// deletes the queue a day after its last use. Publish returns once the message is in that queue. If
+	// the message is unroutable after the delay, it is dropped.
 	Delay time.Duration
 	// AckQuorum raises the queue's ack quorum for this message: "majority", "all"
 	// or a number of copies on disk (header x-ack-quorum). MirrorMQ only.
 	AckQuorum string
-	// Transient says that the message need not survive a restart. MirrorMQ's durable queues keep it
-	// anyway.
+	// Transient says that the message need not survive a restart. MirrorMQ's durable queues keep the
+	// message anyway.
 	Transient bool
 	// DropUnroutable makes the broker confirm and drop a message that is routed to no queue. Without
 	// this option, Publish returns an *UnroutableError.

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// quiet is the beat in which b1 reports that group 7 is quiescent. The last entry has term 1 and
-// index 100.
+// quiet is the beat in which b1 reports that group 7 is quiescent (idle). The group's last entry has
+// term 1 and index 100.
 var quiet = Beat{Group: 7, Term: 1, Position: entry.Position{Term: 1, Index: 100}, Quiescent: true}
 
 func TestBeatsOfQuiescentGroups(t *testing.T) {
@@ -139,10 +139,10 @@ func TestResumedMirrorDetectsSilentLeaderOnTime(t *testing.T) {
 	l.now = l.now.Add(time.Hour)
 	l.Resume(l.now, l.now.Add(-200*time.Millisecond))
 	if _, sent := l.pass(90 * time.Millisecond); len(sent) > 0 {
-		t.Errorf("sent %+v after 290 ms, want no round yet", sent)
+		t.Errorf("the mirror sent %+v after 290 ms, want no election round yet", sent)
 	}
 	if _, sent := l.pass(20 * time.Millisecond); len(sent) == 0 {
-		t.Error("the mirror opened no round after 310 ms")
+		t.Error("the mirror opened no election round after 310 ms")
 	}
 }
 

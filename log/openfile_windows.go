@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// openFile opens an existing file so that it can be renamed or removed while it is open. Windows
-// forbids both for files that package os opens.
+// openFile opens an existing file in such a way that the file can be renamed or removed while it is
+// open. Windows forbids both for files that package os opens.
 func openFile(path string, flag int) (*os.File, error) {
 	name, err := windows.UTF16PtrFromString(path)
 	if err != nil {

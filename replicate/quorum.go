@@ -16,44 +16,46 @@ const (
 	// QuorumMajority confirms an entry once it is committed, and on the disks of a majority of
 	// Config.Copies. The entry survives the loss of any minority.
 	QuorumMajority Quorum = 0
-	// QuorumLeader confirms an entry once it is on the leader's disk, while a majority answers the
-	// leader. The entry survives restarts, but may be lost with the leader's disk.
+	// QuorumLeader confirms an entry once it is on the leader's disk, provided that a majority answers
+	// the leader. The entry survives restarts, but may be lost if the leader's disk is lost.
 	QuorumLeader Quorum = 1
-	// QuorumAll confirms an entry once it is committed, and on the disk of each of Config.Copies voters.
-	// It waits for a lost mirror until that mirror is back or replaced.
+	// QuorumAll confirms an entry once it is committed and is on the disks of as many voters as
+	// Config.Copies. If a mirror is lost, confirms wait until that mirror is back or replaced.
 	QuorumAll Quorum = -1
 )
 
 // ConfirmedIndex returns the index up to which entries are confirmed under a quorum, as far as this
 // leader knows. On a member that does not lead, it returns 0 unless the quorum depends only on the
-// commit index. The owner calls it after each Advance. It costs O(members). For each quorum n, a
-// confirmed entry is:
+// commit index. The node's owner calls it after each Advance. It costs O(members). The condition for
+// confirming an entry depends on the quorum n:
 //
-//	QuorumLeader               on this disk, and HeardFromMajority
-//	1 < n < majority           on the disks of n voters, with an entry of this term
-//	majority, by name or as n  committed. The disks alone do not suffice: an entry of an earlier
-//	                           term is safe only once an entry of this term is on a majority too
-//	                           (Raft, section 5.4.2)
-//	n > majority, QuorumAll    committed, and on the disks of n voters, or of all
+//   - QuorumLeader: the entry is on this member's disk, and HeardFromMajority is true.
+//   - 1 < n < majority: the entry is on the disks of n voters, and so is an entry of this term.
+//   - QuorumMajority, or an n that equals the majority: the entry is committed. Being on the disks
+//     is not enough: an entry of an earlier term is safe only once an entry of this term is on a
+//     majority too (Raft, section 5.4.2).
+//   - n > majority: the entry is committed, and is on the disks of n voters. For QuorumAll, it must
+//     be on the disks of all voters.
 //
-// A quorum above the number of voters is never reached. "all" and "majority" are based on
+// A quorum above the number of voters is never reached. QuorumAll and QuorumMajority are based on
 // Config.Copies even while there are fewer voters.
 //
 // # Quorums below the majority
 //
-// With such a quorum n, an entry survives the loss of n−1 members only if the next leader has compared
-// the log positions of N−n+1 of the N members, all fenced against older leaders (see Fence and
-// DisableElectionTimeout). Like a commit, a confirmation needs an entry of the current term. Without
-// that entry, a member with an entry from an intermediate term would win the election against the n
-// members that have the confirmed entry.
+// With such a quorum n in a group of N members, an entry survives the loss of n−1 members only if the
+// next leader has compared the log positions of N−n+1 members. Each of these members must be fenced:
+// it must refuse entries from older leaders (see Fence and DisableElectionTimeout). Like a commit, a
+// confirmation needs an entry of the current term. Without that entry, a member with an entry from
+// an intermediate term would win the election against the n members that have the confirmed entry.
 //
-// In these cases such a quorum waits for the commit, as a majority does:
+// In the following cases, such a quorum waits for the commit, as QuorumMajority does:
 //   - After TransferLeader, for as long as this member leads. The target of the transfer campaigns
-//     without asking for log positions, and may still do so when the transfer seems to have failed.
-//   - In a term below this member's own fence, because the fence also applies to this member.
-//   - After a membership change was proposed or applied here, until an entry of this term that
-//     was proposed later is committed. Only then does a majority know how many
-//     positions an election has to compare.
+//     without asking for log positions, and may still campaign after the transfer seems to have failed.
+//   - While the current term is below the term of this member's own fence, because the fence also
+//     applies to this member as a leader.
+//   - After this member has proposed or applied a membership change, until a later entry of this
+//     term is committed. Only then does a majority know how many log positions an election has to
+//     compare.
 func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 	if n.err != nil {
 		return 0
@@ -93,7 +95,7 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 // SetCopies changes Config.Copies.
 func (n *Node) SetCopies(copies int) { n.config.Copies = copies }
 
-// membersUncertain reports whether a majority may not know the current members. A majority
+// membersUncertain reports whether a majority might not know the current members. A majority
 // knows them once it has committed an entry of this term that follows the last membership
 // change.
 func (n *Node) membersUncertain() bool {
@@ -101,8 +103,8 @@ func (n *Node) membersUncertain() bool {
 	return commit <= n.membersChangedAt || n.applied.Index < n.membersChangedAt || n.storage.terms.at(commit) != n.hardState.Term
 }
 
-// Match returns the highest index that is on the disks of at least count voters, as far as this
-// leader knows. It returns 0 if this member does not lead, or if the group has too few voters.
+// Match returns the highest index that is on the disks of at least the given number of voters, as far
+// as this leader knows. It returns 0 if this member does not lead, or if the group has too few voters.
 func (n *Node) Match(count int) uint64 {
 	if n.err != nil || n.role != Leader || count < 1 {
 		return 0
@@ -183,9 +185,9 @@ func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable)
 
 // HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a
 // majority of the voters, including this member, answered so recently that none of them can
-// have elected another leader. Mirrors look for a new leader after package elect's
-// LeaderTimeout, or when their connection to this broker breaks. A leader without the
-// lease may have been deposed without knowing it.
+// have elected another leader. A mirror looks for a new leader only after LeaderTimeout (see package
+// elect), or when its connection to this broker breaks. A leader without the lease may have been
+// deposed without knowing it.
 func (n *Node) HoldsLease() bool { return n.majority((*Node).isInLease) }
 
 // majority reports whether the predicate is true for a majority of the voters. During a membership
@@ -210,11 +212,11 @@ type Mirror struct {
 	ID      uint64
 	Learner bool
 	// Match is the index up to which the member's disk holds the leader's log. Next is the
-	// index of the next entry to send to it.
+	// index of the next entry to send to the member.
 	Match, Next uint64
-	// Heard is whether it answered within an election timeout.
+	// Heard is true if the member answered within an election timeout.
 	Heard bool
-	// NeedsSnapshot is whether it needs entries that the log no longer has.
+	// NeedsSnapshot is true if the member needs entries that the log no longer has.
 	NeedsSnapshot bool
 }
 

@@ -35,7 +35,7 @@ func TestRandomPropertiesRoundTrip(t *testing.T) {
 		comparePeeks(t, raw, p)
 		for n := range len(raw) {
 			if err := back.Parse(raw[:n]); !isCode(err, CodeSyntaxError) || RawProperties(raw[:n]).valid() {
-				t.Fatalf("seed %d: cut to %d of %d bytes: got %v, want a syntax error and valid() = false", seed, n, len(raw), err)
+				t.Fatalf("seed %d: properties cut to %d of %d bytes: got %v, want a syntax error and valid() = false", seed, n, len(raw), err)
 			}
 			// On malformed input the accessors only promise not to panic.
 			peekAll(raw[:n])
@@ -197,7 +197,7 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 	}{{0, 1}, {4096, 3}, {5008, 2}, {5007, 3}, {10008, 1}, {10007, 2}, {131072, 1}} {
 		got := AppendContent([]byte("head"), 3, c.frameMax, []byte{0, 0}, body)
 		if want := 4 + 22 + len(body) + c.frames*frameOverhead; len(got) != want {
-			t.Errorf("frame max %d: %d bytes, want %d", c.frameMax, len(got), want)
+			t.Errorf("frame max %d: the frames take %d bytes, want %d", c.frameMax, len(got), want)
 		}
 		reader := NewReader(bytes.NewReader(got[4:]), 0)
 		frame, err := reader.Next()

@@ -21,8 +21,8 @@ type Decimal struct {
 	Value int32
 }
 
-// maxTableDepth bounds the nesting of tables and arrays. Otherwise only the frame size would bound
-// the decoder's recursion.
+// maxTableDepth bounds the nesting of tables and arrays. Without this limit, only the frame size
+// would bound the decoder's recursion.
 const maxTableDepth = 32
 
 var (

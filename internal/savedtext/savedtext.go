@@ -44,7 +44,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 
 // Read returns a text as UTF-8, without byte-order marks and with "\n" line endings. Encodings
 // other than UTF-8 and UTF-16 are not converted; Check detects them. Read returns ErrTooLarge if
-// the text exceeds limit bytes.
+// the text has more bytes than the limit.
 func Read(r io.Reader, limit int64) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(NewReader(r), limit+1))
 	if err != nil {
@@ -80,7 +80,7 @@ func Marked(b []byte) bool {
 }
 
 // NewReader returns a reader that converts a stream to UTF-8. It removes only the leading
-// byte-order mark, and keeps line endings. Its first Read waits for at most one line.
+// byte-order mark, and keeps line endings. The first Read waits for at most one line of input.
 func NewReader(r io.Reader) io.Reader { return &reader{from: bufio.NewReader(r)} }
 
 type reader struct {

@@ -1,6 +1,6 @@
 // Package topology holds a cluster's metadata: vhosts, users and their permissions, exchanges,
-// bindings, and the registry of queues. It also holds the cluster's members, and which groups each
-// member has a copy of.
+// bindings, and the registry of queues. It also lists the cluster's members and, for each member, the
+// groups of which that member has a copy.
 //
 // State is the pure state machine of the topology group, without I/O, clock, goroutine or
 // randomness. Apply takes the payload of a log entry and returns the results as Effects. Route
@@ -43,6 +43,6 @@
 // only on the state, so equal states have equal checkpoints:
 //
 //	magic "MQTOPO" | version (1 byte) | applied index
-//	record: kind (1 byte: an op's code, or a session) | length | fields
+//	record: kind (1 byte: an op's code, or the code for a session) | length | fields
 //	end:    kind 0 | number of records
 package topology

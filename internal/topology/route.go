@@ -16,7 +16,7 @@ type walk struct {
 
 	dst []*Queue
 	// leaves counts the leaves that added destinations. A leaf holds the destinations for
-	// one key of a routing index. While the count is one, dst is sorted and has no duplicates.
+	// one key of a routing index. While only one leaf has added any, dst is sorted and has no duplicates.
 	leaves int
 	// If the message has several keys, this map holds the visited leaves. Without the map, each key
 	// that matches a leaf would add the leaf's queues to dst again.
@@ -42,7 +42,7 @@ func (w *walk) headersTable() amqp.Table {
 // function means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
 //
 // The variadic arguments are the keys of the message's CC and BCC headers. At every exchange on the
-// way, a binding matches if any of the message's keys matches it.
+// way, a binding matches if it matches any of the message's keys.
 //
 // Nothing is allocated if dst has enough capacity and the message has one key, reaches few
 // exchanges and has no long header.

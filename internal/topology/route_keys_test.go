@@ -22,7 +22,7 @@ func TestRouteTriesAllKeysAtEveryExchange(t *testing.T) {
 		{"the key for the second exchange comes first", "first", "k2 k1", "far"},
 		{"one key is bound", "first", "none k3", "near"},
 		{"no key is bound", "first", "none k2", "unrouted"},
-		{"a match without a queue skips the alternate exchange", "first", "none k1", ""},
+		{"a match that leads to no queue still skips the alternate exchange", "first", "none k1", ""},
 		{"several keys match the same queue", "first", "k2.a k3 k1 k3 k2.b", "near far"},
 		{"the default exchange", "", "far none near far", "near far"},
 	} {

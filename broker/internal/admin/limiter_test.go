@@ -99,8 +99,8 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	}
 }
 
-// stuckSource blocks calls of Connect and Import until the test ends. Once its channel "stuck" is
-// full, further calls fail immediately.
+// stuckSource blocks calls of Connect and Import until the test ends. Each blocked call takes a slot
+// in a buffered channel. Once that channel is full, further calls fail immediately.
 type stuckSource struct {
 	*fakeSource
 	stuck chan struct{}
@@ -125,7 +125,8 @@ func (s *stuckSource) Import(ctx context.Context, d *definitions.File, by string
 	return s.fakeSource.Import(ctx, d, by)
 }
 
-// Publishes block during an alarm, and declarations block without a majority.
+// Publishes block during an alarm, and declarations block without a majority. Such blocked requests
+// must not delay requests of other kinds.
 func TestBlockedRequestsDoNotDelayOtherKinds(t *testing.T) {
 	const message = `{"properties":{},"routing_key":"q","payload":"m","payload_encoding":"string"}`
 	const drain = `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`

@@ -13,9 +13,9 @@ import (
 
 // maxSharedBytes and maxSharedCount bound the submissions that all connections together have in
 // flight to one group. The bound is high enough to keep disks and links busy, and low enough to
-// drain quickly. Without it the full windows of a thousand clients could queue up in the group,
-// using memory and delaying other requests. The bound is per group, so a group without a majority
-// blocks only the connections that submit to it.
+// drain quickly. Without this bound, a thousand clients could each fill their own window (their limit
+// of submissions in flight), which would use memory in the group and delay other requests. The bound
+// is per group, so a group without a majority blocks only the connections that submit to that group.
 const (
 	maxSharedBytes = 16 << 20
 	maxSharedCount = 1024
@@ -35,7 +35,7 @@ type sharedWindow struct {
 	}
 }
 
-// waiter is a submission that waits for room in a sharedWindow. The window's mutex guards it.
+// waiter is a submission that waits for room in a sharedWindow. The window's mutex guards the waiter.
 type waiter struct {
 	out    *outbox
 	listed bool
@@ -93,7 +93,7 @@ func (s *sharedWindow) wakeNext() {
 	}
 }
 
-// sharedWindows has the window of each group. Safe from any goroutine.
+// sharedWindows holds the sharedWindow of each group. Safe from any goroutine.
 type sharedWindows struct {
 	mu struct {
 		sync.Mutex
@@ -136,9 +136,9 @@ func (g *groupWindow) release(size int) {
 	g.shared.bytes.Add(-int64(size))
 }
 
-// tryReserve reserves size bytes for a submission to a group, if they fit or if mustNotWait is
-// true. It reports whether it reserved the bytes. In either case, it adds the caller's local
-// counts (the tally) to the shared counters.
+// tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
+// mustNotWait is true. It reports whether it reserved the bytes. In either case, it adds the caller's
+// local counts (the tally) to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -151,8 +151,8 @@ func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	return true
 }
 
-// reserveFor reserves size bytes for a submission to a group. It blocks until they fit or until
-// mustNotWait is true.
+// reserveFor reserves the given number of bytes for a submission to a group. It blocks until they fit
+// or until mustNotWait is true.
 func (o *outbox) reserveFor(to *groupWindow, size int) {
 	o.reserve(&o.mu.submissions, size)
 	w := &waiter{out: o}
@@ -191,8 +191,8 @@ func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duratio
 	return true
 }
 
-// reserve reserves size bytes in one of the connection's windows. It blocks until they fit or
-// until mustNotWait is true.
+// reserve reserves the given number of bytes in one of the connection's windows. It blocks until they
+// fit or until mustNotWait is true.
 func (o *outbox) reserve(w *gateway.Window, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -202,15 +202,15 @@ func (o *outbox) reserve(w *gateway.Window, size int) {
 	w.Add(size)
 }
 
-// release removes size bytes from one of the connection's windows. REQUIRES: mu held.
+// release removes the given number of bytes from one of the connection's windows. REQUIRES: mu held.
 func (o *outbox) release(w *gateway.Window, size int) {
 	w.Remove(size)
 	o.room.Broadcast()
 }
 
 // mustNotWait reports whether the connection is dead, is being closed by this broker, or has to
-// release its client's resources. Frames already read are then submitted without waiting for room,
-// because a group may lack a majority for a long time. REQUIRES: mu held.
+// release its client's resources. In these cases, frames that were already read are submitted without
+// waiting for room, because a group may lack a majority for a long time. REQUIRES: mu held.
 func (o *outbox) mustNotWait() bool {
 	return o.mu.dead || o.mu.closing || o.mu.client == clientLeft
 }
@@ -258,7 +258,7 @@ func (o *outbox) hasLeft() bool {
 }
 
 // released records that the reader has released the client's resources, as requested
-// by clientHasLeft. mayWait says whether the reader may block again.
+// by clientHasLeft. The argument says whether the reader may block again.
 func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -266,7 +266,8 @@ func (o *outbox) released(mayWait bool) {
 	o.mu.closing = o.mu.closing || !mayWait
 }
 
-// unread returns the bytes of confirms, returns and replies that the client has not yet received.
+// unread returns the size in bytes of the confirms, returned messages and replies that the client has
+// not yet received.
 func (o *outbox) unread() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -3,8 +3,8 @@ package amqpserver
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
 // block makes the connection stop reading as soon as the client publishes. An empty reason unblocks
-// the client. A client that has published receives connection.blocked, provided that it supports
-// that method (canBlock).
+// the client. A client that has published receives connection.blocked, but only if the last argument
+// says that the client supports that method.
 func (o *outbox) block(reason string, canBlock bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -13,7 +13,7 @@ func (o *outbox) block(reason string, canBlock bool) {
 	o.room.Broadcast()
 }
 
-// setPublishing notes that the client has published: from now on it can be blocked.
+// setPublishing records that the client has published. From now on the client can be blocked.
 func (o *outbox) setPublishing() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

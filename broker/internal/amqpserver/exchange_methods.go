@@ -168,7 +168,7 @@ func (ch *channel) bind(ctx context.Context, id amqp.MethodID, noWait bool, ok a
 // proposer is the type of Metadata.Change and Metadata.Add.
 type proposer func(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 
-// change proposes one op to the topology, and calls done if the op is applied and not refused.
+// change proposes one op to the topology. It calls the callback if the op is applied and not refused.
 func (ch *channel) change(ctx context.Context, id amqp.MethodID, propose proposer, ops []byte, done func(topology.OpResult) *amqp.Error) error {
 	c := ch.conn
 	ch.run(ctx, id, func(ctx context.Context) error {

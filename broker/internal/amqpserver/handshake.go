@@ -70,7 +70,7 @@ func (s *session) givenName() string {
 
 // clusterNodesKey is the server property that lists the client URLs of the cluster's brokers,
 // without user and vhost: strings such as "amqp://10.0.0.7:5672". RabbitMQ has no such property,
-// and its clients ignore it.
+// and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
 // compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
@@ -230,7 +230,8 @@ func (c *connection) authenticate(ctx context.Context) error {
 	err = c.admit(ctx, user, password)
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {
-		// Clients give up after a 403, but reconnect if the socket is just closed.
+		// Clients give up after a 403, but reconnect if the socket is just closed. So send no 403 if the
+		// broker could not check the login.
 		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {
 			c.refuse(amqp.AccessRefused("Login was refused using authentication mechanism %s. For details see the broker logfile.", ok.Mechanism).OnConnection())
 		}
@@ -306,7 +307,7 @@ func (c *connection) connectionOpen() error {
 	if refusal := c.countConnection(); refusal != nil {
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
-	// Do this before open-ok, so that a client finds its own connection in the list.
+	// Add the connection before sending open-ok, so that a client finds its own connection in the list.
 	if refusal := c.server.connections.add(c); refusal != nil {
 		c.uncountConnection()
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))

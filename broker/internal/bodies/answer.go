@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// answer collects the pieces of another broker's answer to a fetch or to a request for a backlog.
+// answer collects the pieces in which another broker answers a fetch or a request for a backlog.
 // Source.mu guards the struct until the answer is complete or has failed.
 type answer struct {
 	from    string
@@ -26,8 +26,8 @@ type answer struct {
 	progress chan struct{}
 }
 
-// ask sends a request and waits for its whole answer. size is the answer's size, or 0 if the size
-// comes with the pieces. timeout bounds the wait for each piece.
+// ask sends a request and waits for its whole answer. The caller passes the answer's size in bytes,
+// or 0 if the pieces carry the size. The timeout bounds the wait for each piece.
 func (s *Source) ask(ctx context.Context, to string, request *gateway.Message, size int, timeout time.Duration) (*answer, error) {
 	a := &answer{from: to, request: request, size: size, bytes: make([]byte, 0, size), progress: make(chan struct{}, 1)}
 	s.mu.Lock()
@@ -110,7 +110,7 @@ func (s *Source) LinkBroken(peer string) {
 	}
 }
 
-// sendPiece sends a piece of an answer, once the link has room for it.
+// sendPiece sends a piece of an answer, once the link has room for the piece.
 func (s *Source) sendPiece(to string, piece *gateway.Message) error {
 	_, _, data := piece.Piece()
 	for !s.Peers.Room(to, len(data)) {

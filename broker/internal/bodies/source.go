@@ -31,7 +31,7 @@ type Source struct {
 // Config holds a Source's dependencies.
 type Config struct {
 	base.Runtime
-	// Groups holds this broker's copies, and Gateways its gateways to all groups.
+	// Groups holds this broker's copies of groups. Gateways holds this broker's gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Peers is nil for a single broker.

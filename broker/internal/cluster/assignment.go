@@ -7,11 +7,11 @@ import (
 )
 
 // localAdvantage favors groups whose preferred leader is this broker. A queue that is declared at
-// this broker goes to such a group, unless the group has more than localAdvantage queues above the
-// count of the emptiest group.
+// this broker goes to such a group, unless that group's queue count exceeds the emptiest group's
+// count by more than localAdvantage.
 const localAdvantage = 4
 
-// MostUneven is the largest difference in queue counts that localAdvantage can cause.
+// MostUneven is the largest difference between the groups' queue counts that localAdvantage can cause.
 const MostUneven = localAdvantage + 1
 
 // ChooseGroup returns the group for a new queue according to the queue's locator, which may be nil.

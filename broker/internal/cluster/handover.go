@@ -75,7 +75,7 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 }
 
 // votersOf returns a group's voters. It uses raft's list if the local copy is a voter and will stay
-// one. Otherwise it uses the layout, but omits joining brokers, because they have no vote yet.
+// a voter. If not, it uses the layout, but omits joining brokers, because they have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
 	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()

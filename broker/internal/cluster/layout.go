@@ -11,10 +11,10 @@ import (
 
 const (
 	// defaultGroups is a cluster's default number of queue groups, chosen with bench/compare-groups.
-	// With 100 busy queues, three groups have 1.5 times the throughput of one, and six are no faster
-	// than three. With one queue the number does not matter. Each group builds its own batches and
-	// caches its recent entries, so fewer groups are cheaper when few queues are busy. A standalone
-	// broker has one group: more would only split its batches.
+	// With 100 busy queues, three groups have 1.5 times the throughput of one group, and six groups are
+	// no faster than three. With one queue the number of groups does not matter. Each group builds its
+	// own batches and caches its recent entries, so fewer groups are cheaper when few queues are busy.
+	// A standalone broker has one group: more groups would only split its batches.
 	defaultGroups = 3
 	// defaultCopies lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
 	defaultCopies = 3
@@ -37,27 +37,27 @@ type LayoutConfig struct {
 //
 // A broker has one of two kinds of raft ids:
 //
-//   - An initial id is a hash of the broker names and the number of copies that the cluster
-//     was created with. So brokers that have never connected agree on all ids, and brokers that were
-//     started with different configurations don't understand each other's raft messages.
+//   - An initial id is a hash of two settings with which the cluster was created: the broker names
+//     and the number of copies. So brokers that have never connected agree on all ids, and brokers
+//     that were started with different configurations don't understand each other's raft messages.
 //
 //   - A replacement id belongs to a broker that has lost its data. The broker has forgotten the
 //     votes and acks that it gave under its initial id, so it must never use that id again. The
-//     replacement id is built from the new data directory's identity:
+//     replacement id is built from the identity (the id of the new data directory):
 //
-//     1 0 | slot of the broker, 6 bits | low 56 bits of the identity
+//     the bits 1 and 0 | slot of the broker, 6 bits | low 56 bits of the identity
 //
 // An incarnation identifies a broker's data to the other brokers. It is the replacement id if the
 // broker has one, and otherwise the low 56 bits of the identity.
 type Layout struct {
 	self string
-	// identity identifies this broker's data directory. id is its raft id.
+	// identity identifies this broker's data directory, and the second field is the broker's raft id.
 	identity, id uint64
 	// number is this broker's number. It is kept after the broker is removed from the cluster, because
 	// clients may still be connected.
 	number uint64
-	// replaced is true if id is a replacement id. The bits of id alone don't prove that, because the id
-	// of a broker that was created standalone can have the same bits.
+	// replaced is true if the raft id is a replacement id. The id's bits alone don't prove that,
+	// because the id of a broker that was created standalone can have the same bits.
 	replaced bool
 	at       atomic.Pointer[view]
 }
@@ -82,8 +82,8 @@ const (
 	identityMask    = 1<<replacementSlot - 1
 	// slots is the maximum number of brokers in a cluster at one time.
 	slots = 64
-	// joinedNumber is the bit offset of the broker's number in the ids that UniqueID returns on a
-	// broker that joined an existing cluster.
+	// joinedNumber is the bit offset of the broker's number within the ids that UniqueID returns. It
+	// applies only to a broker that joined an existing cluster.
 	joinedNumber = 40
 )
 
@@ -91,9 +91,9 @@ const (
 // data.
 func IsReplacement(id uint64) bool { return id&(0b11<<62) == replacementBits }
 
-// NewLayout returns the layout for the given members, or for a new cluster if members is nil.
-// identity identifies this broker's data directory; a standalone broker also uses it as its raft
-// id.
+// NewLayout returns the layout for the given members, or for a new cluster if they are nil. The
+// last argument identifies this broker's data directory; a standalone broker also uses that value
+// as its raft id.
 func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layout {
 	if members == nil {
 		members = foundingMembers(c, identity)
@@ -310,7 +310,8 @@ func (m *Layout) VolatileGroup(name string) entry.GroupID {
 	return VolatileGroup(m.at.Load().numberOf(name))
 }
 
-// numberOf returns a broker's number. For a removed broker, it returns that broker's last number.
+// numberOf returns a broker's number. For a removed broker, it returns the number that the broker
+// had most recently.
 func (v *view) numberOf(name string) uint64 {
 	if number := v.number[name]; number > 0 {
 		return number
@@ -338,8 +339,8 @@ func (m *Layout) QueueGroups() iter.Seq[entry.GroupID] {
 	}
 }
 
-// BrokersOf returns the brokers that have a copy of a group or are getting one. The first is the
-// preferred leader, the second leads if the first is down, and so on. This order spreads leaders
+// BrokersOf returns the brokers that have a copy of a group or are getting one. The first broker is
+// the preferred leader, the second leads if the first is down, and so on. This order spreads leaders
 // evenly. All brokers have a copy of the topology.
 func (m *Layout) BrokersOf(g entry.GroupID) []string {
 	v := m.at.Load()

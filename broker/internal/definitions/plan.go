@@ -64,7 +64,7 @@ func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error)
 	return p, nil
 }
 
-// This helper calls fn for every object of a section. It stops with an error as soon as fn returns a
+// each calls fn for every object of a section. It stops with an error as soon as fn returns a
 // problem, which is any text other than "".
 func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
@@ -75,7 +75,8 @@ func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	return nil
 }
 
-// inVhost describes the problem if the vhost in the position is unknown. It returns "" if it is known.
+// inVhost returns a description of the problem if the object's vhost is unknown, and "" if the vhost
+// is known.
 func (p *plan) inVhost(at Position) string {
 	if _, there := p.vhosts[at.Vhost]; !there {
 		return "no_such_vhost: " + at.Vhost
@@ -83,8 +84,8 @@ func (p *plan) inVhost(at Position) string {
 	return ""
 }
 
-// keep counts an object as kept if the argument is true, and otherwise as made (created or
-// changed). It returns the argument.
+// keep counts an object as unchanged if the argument is true, and otherwise as created or changed.
+// It returns the argument.
 func (p *plan) keep(same bool) bool {
 	if same {
 		p.kept++
@@ -140,7 +141,7 @@ func (p *plan) planPolicies(d *File) error {
 		if p.keep(reflect.DeepEqual(there[wanted.Key()], wanted)) {
 			return ""
 		}
-		there[wanted.Key()] = wanted // The last duplicate wins.
+		there[wanted.Key()] = wanted // If the file has the same policy twice, the last one wins.
 		if without := wanted.WithoutEffect(); without != "" {
 			p.warnings = append(p.warnings, at.String()+": "+without)
 		}
@@ -201,8 +202,8 @@ func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.b
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 
 // checkRoom refuses an import that would exceed a vhost's queue limit. It makes an exception if the
-// definitions themselves set that limit, because the queues of the exported vhost may have existed
-// before the limit was set.
+// imported file itself sets that limit. In the cluster that exported the file, the queues may have
+// existed before the limit was set.
 func (p *plan) checkRoom(*File) error {
 	for vhost, would := range base.InKeyOrder(p.now.QueueCountsWith(p.queues)) {
 		of := topology.LimitOf{Name: vhost}

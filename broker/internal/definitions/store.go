@@ -1,7 +1,8 @@
 // Package definitions imports vhosts, users, queues and other objects from a definitions file as
 // exported by RabbitMQ. Package broker/internal/admin parses the format. An import has three steps:
 //
-//  1. Compare with the current topology (plan). An invalid object fails the import; the error names it.
+//  1. Compare the file with the current topology (see plan). An invalid object fails the import,
+//     and the error names that object.
 //  2. Create the new queues in their groups, where clients can't see them yet.
 //  3. Send everything else to the topology in one submission, which is applied atomically.
 //
@@ -36,12 +37,12 @@ func New(c Config) *Store { return &Store{c} }
 
 // Options say how definitions are imported.
 type Options struct {
-	// By is the user that gets full access to new vhosts, or "".
+	// By names the user that gets full access to new vhosts. It may be empty.
 	By string
 	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
 	// the topology. In such an import, existing users keep their passwords.
 	Hash string
-	// New names a user that was just created. The import may still replace that user's password.
+	// New is the name of a user that was just created. The import may still replace that user's password.
 	New string
 }
 

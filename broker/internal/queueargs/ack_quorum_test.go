@@ -36,7 +36,7 @@ func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 	}
 	k := NewAckQuorums(3, "all")
 	if q := k.OfQueue(&topology.Queue{Group: 1}); q != atAll {
-		t.Errorf("the default quorum is %d, want all", q)
+		t.Errorf("the default quorum is %d, want QuorumAll", q)
 	}
 	if q := k.OfQueue(&topology.Queue{Group: entry.Volatile + 2, AckQuorum: "all"}); q != atMajority {
 		t.Errorf("an in-memory queue's quorum is %d, want the majority", q)
@@ -48,7 +48,7 @@ func TestAHeaderOnlyRaisesTheQuorum(t *testing.T) {
 	for _, r := range []struct{ queue, header, want replicate.Quorum }{
 		{atMajority, atLeader, atMajority}, {atMajority, 2, atMajority}, {atMajority, 4, 4}, {atMajority, atAll, atAll},
 		{atLeader, atLeader, atLeader}, {atLeader, atMajority, atMajority}, {atLeader, atAll, atAll},
-		{atLeader, 2, atMajority}, // Raised to the majority: elections ignore header quorums.
+		{atLeader, 2, atMajority}, // The quorum is raised to the majority, because elections ignore quorums from headers.
 		{2, atLeader, 2}, {2, 2, 2}, {2, atMajority, atMajority}, {2, 4, 4},
 		{4, atMajority, 4}, {4, atAll, atAll}, {atAll, 4, atAll}, {atAll, atLeader, atAll},
 	} {

@@ -6,14 +6,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// A barrier is an empty submission that a leader proposes when another leader may have been
-// elected without its knowledge. Its commit proves that a majority still follows this
-// leader. Until then nothing is delivered, and no publish is confirmed at a quorum below the majority.
+// A barrier is an empty submission. A leader proposes one when another leader may have been elected
+// unnoticed. The barrier's commit proves that a majority still follows this leader. Until that
+// commit, nothing is delivered, and no publish is confirmed at a quorum below the majority.
 //
 // There are two reasons for a barrier:
 //   - The loop was paused for pause.Threshold, as after a SIGSTOP. If the pause exceeds raft's
 //     election timeout, the leader steps down instead.
-//   - The lease has run out: most mirrors have not answered for a while.
+//   - The leader's lease has run out: most mirrors have not answered for a while.
 
 // electionTimeout is raft's election timeout.
 const electionTimeout = time.Second
@@ -45,8 +45,8 @@ func (l *Loop) checkLease() {
 	}
 }
 
-// submitBarrier submits a barrier. It replaces any pending barrier, because only an entry proposed
-// after the latest pause or lease expiry proves leadership.
+// submitBarrier submits a barrier. The new barrier replaces any pending one, because only an entry
+// that was proposed after the latest pause or lease expiry proves leadership.
 func (l *Loop) submitBarrier() {
 	barrier := &Submission{Ops: TakeOps()}
 	barrier.Done = func(o Outcome) {

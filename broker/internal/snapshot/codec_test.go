@@ -23,7 +23,7 @@ func FuzzTransfer(f *testing.F) {
 			again = append(appendEntryHead(again, &entries[i]), entries[i].Payload...)
 		}
 		if parsed, err := parseEntries(again); err != nil || len(parsed) != len(entries) {
-			t.Fatalf("round trip (error %v): %d entries became %d, want the same number", err, len(entries), len(parsed))
+			t.Fatalf("after encoding and parsing again (error: %v), %d entries became %d, want the same number", err, len(entries), len(parsed))
 		}
 	})
 }

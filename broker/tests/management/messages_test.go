@@ -51,7 +51,7 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 	publishAll(t, ch, "", "q", "a", "b", "\xff\x00", strings.Repeat("é", 100))
 	held, ok, err := ch.Get("q", false)
 	if err != nil || !ok {
-		t.Fatalf("get: found %v, error %v; want a message", ok, err)
+		t.Fatalf("Get returned found = %v and error %v, want a message", ok, err)
 	}
 	for _, name := range []string{leader, c.Others(leader)[0]} {
 		look := func(query string) httpapi.Browsed {

@@ -14,14 +14,14 @@ import (
 // refusal is a client's action and the error that it should cause.
 type refusal struct {
 	name string
-	// do sends the methods that cause the error. It does not read the error.
+	// This function sends the methods that cause the error. It does not read the error.
 	do   func(c *bt.Raw)
 	code uint16
 	text string
 }
 
-// runRefusals runs each refusal on its own connection. It expects a connection error if fatal is
-// set, and otherwise a channel error.
+// runRefusals runs each refusal on its own connection. It expects a connection error if the boolean
+// argument is true, and a channel error if it is false.
 func runRefusals(t *testing.T, address string, fatal bool, refusals []refusal) {
 	t.Helper()
 	for _, r := range refusals {
@@ -75,7 +75,7 @@ func TestBehaviour02DeletingMissingObjectsSucceeds(t *testing.T) {
 	}
 	bt.Call[*amqp.ExchangeDeleteOk](c, &amqp.ExchangeDelete{Exchange: "nope"})
 	if ok := bt.Call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "nope"}); ok.ConsumerTag != "nope" {
-		t.Errorf("cancel-ok for %q, want nope", ok.ConsumerTag)
+		t.Errorf("cancel-ok has the consumer tag %q, want 'nope'", ok.ConsumerTag)
 	}
 	bt.Call[*amqp.QueueUnbindOk](c, &amqp.QueueUnbind{Queue: "nope", Exchange: "amq.direct"})
 	bt.Call[*amqp.ExchangeUnbindOk](c, &amqp.ExchangeUnbind{Source: "nope", Destination: "amq.direct"})

@@ -11,8 +11,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// In this file, "5-2" means a message with priority 5 that had index 2 among the messages published
-// together. A trailing "*" marks a redelivery.
+// In this file, "5-2" means a message with priority 5 that had index 2 in its batch of published
+// messages. A trailing "*" marks a redelivery.
 func TestBehaviourPriorities(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -48,7 +48,7 @@ func TestBehaviourPriorities(t *testing.T) {
 			bt.Must(t, err)
 			c.PublishConfirmed(name, bt.Prioritized(5, 1)...)
 			if n, err := c.QueuePurge(name, false); n != 3 || err != nil {
-				t.Errorf("purged %d, %v; want 3", n, err)
+				t.Errorf("the purge removed %d messages (error: %v), want 3", n, err)
 			}
 			bt.Must(t, held.Nack(false, true))
 			if got := c.Take(name, 2); got != "0-0*" {

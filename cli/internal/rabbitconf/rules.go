@@ -10,7 +10,7 @@ import (
 type rule struct {
 	key  string
 	flag string                                         // "" for none
-	into func(value string) (as string, problem string) // converts the value; nil keeps it
+	into func(value string) (as string, problem string) // converts the value; if nil, the value is unchanged
 	why  string                                         // why there is no flag, or a note about the flag
 	do   func(*translator, Setting)                     // if set, replaces the default handling
 	// This check reports whether leaving the setting out weakens security. It is nil for settings
@@ -19,7 +19,7 @@ type rule struct {
 }
 
 // unless returns a check for rule.risky. The check reports every value as risky, except the
-// given harmless ones.
+// given harmless values.
 func unless(harmless ...string) func(*translator, Setting) bool {
 	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }
 }

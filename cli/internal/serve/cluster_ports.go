@@ -24,8 +24,8 @@ import (
 var portFlags = []string{"amqp-port", "http-port", "backbone-port"}
 
 // clusterPorts returns the addresses of n brokers, in the order of portFlags. It checks that the
-// ports are free, so that the user gets one error instead of one per broker. For a flag that is 0,
-// it picks ports that are free now, but does not reserve them.
+// ports are free, so that the user gets one error instead of one per broker. If a flag's value is 0,
+// clusterPorts picks ports that are free now, but does not reserve them.
 func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 	var taken []int
 	free := map[string]int{}
@@ -37,7 +37,7 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 	for i, flag := range portFlags {
 		first := c.Int(flag)
 		if first < 0 || first+n-1 > 65535 {
-			return addresses, exit.Usagef("--%s %d: from 0 to %d", flag, first, 65536-n)
+			return addresses, exit.Usagef("--%s %d: must be from 0 to %d", flag, first, 65536-n)
 		}
 		addresses[i] = found[i*n : (i+1)*n]
 		for k := 0; first > 0 && k < n; k++ {
@@ -55,8 +55,8 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 }
 
 // prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
-// dashboards. An address is "-" (disabled) if it is one of the given other addresses, or if the
-// user asked for arbitrary free ports.
+// dashboards. An address is "-" (disabled) if the last argument lists it as used for something else,
+// or if the user asked for arbitrary free ports.
 func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, error) {
 	const aboveHTTP = 15692 - 15672
 	first := c.Int("prometheus-port")
@@ -92,9 +92,9 @@ func takenOf(first, n int) (taken []int) {
 	return taken
 }
 
-// freeFrom returns the start of the next n free ports. It searches in steps of 100, so that the
-// ports are easy to remember. If it finds none it returns 0, which as a flag value means any free
-// port.
+// freeFrom returns the first port of the next run of n free ports. It searches in steps of 100, so
+// that the ports are easy to remember. If it finds no such run, it returns 0. As a flag value, 0
+// means any free port.
 func freeFrom(first, n int) int {
 	for first += 100; first+n-1 <= 65535; first += 100 {
 		if len(takenOf(first, n)) == 0 {
@@ -188,8 +188,8 @@ func listenerOf(err error) string {
 	return "another process"
 }
 
-// processWith returns the name of the process that has a file open. It returns "" if none of this
-// user's processes has the file open.
+// processWith returns the name of the process that has the given file open. It returns "" if none of
+// this user's processes has the file open.
 func processWith(file string) string {
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // Fails for bad patterns only.
 	for _, path := range descriptors {

@@ -4,8 +4,8 @@
 //	go run ./internal/launch/with -broker mirrormq -binary ./mirrormq -- internal/systemtest/smoke/run
 //
 // The other command sees AMQP_URL, HTTP_URL, BROKER (the broker's name), BROKER_PID and BROKER_DATA.
-// This command exits with the other command's status. If the status is not 0, it first prints the end
-// of the broker's output. Status 77 means that the broker's program is not installed.
+// This command exits with the other command's status. If the status is not 0, this command first
+// prints the end of the broker's output. Status 77 means that the broker's program is not installed.
 package main
 
 import (

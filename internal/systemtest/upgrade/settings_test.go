@@ -26,7 +26,7 @@ type setting struct {
 	Fields object `json:"fields"`
 }
 
-// set PUTs a setting, and records that a GET of the same path must return it.
+// set sends a setting with a PUT, and records that a GET of the same path must return the setting.
 func (w *writer) set(path string, fields object) {
 	w.t.Helper()
 	call(w.t, "PUT", w.http(w.running[0]), path, fields, nil)
@@ -51,7 +51,7 @@ func (w *writer) policies(life string) {
 	api, path := w.http(w.running[0]), "/api/policies/%2F/deleted"
 	call(w.t, "PUT", api, path, policy(freed, object{"max-length": 2}), nil)
 	call(w.t, "DELETE", api, path, nil, nil)
-	w.publishSome(freed, 2) // The deletion takes effect a moment later, so stay within the old limit here. writer.goOn exceeds it.
+	w.publishSome(freed, 2) // The deletion takes effect a moment later, so stay within the old limit here. Later, writer.goOn exceeds that limit.
 }
 
 // settings sets limits, topic permissions and parameters for the vhost and the users
@@ -91,7 +91,7 @@ func (w *writer) importedUsers(life string) {
 	}
 }
 
-// definitions is the file of --load-definitions.
+// definitions is the content of the file for --load-definitions.
 const definitions = `{"queues": [{"vhost": "/", "name": "defined", "durable": true, "auto_delete": false, "arguments": {}}]}`
 
 // writeFile writes text to a new file and returns its path, or "" if there is no text.
@@ -149,7 +149,7 @@ func (r *reader) compareSettings() {
 			got, _ := answer.(object)
 			for field, want := range s.Fields {
 				if !reflect.DeepEqual(got[field], want) {
-					r.t.Errorf("%s is %v, want %s to be %v", s.Path, answer, field, want)
+					r.t.Errorf("GET %s returned %v, want the field %s to be %v", s.Path, answer, field, want)
 				}
 			}
 		}

@@ -20,14 +20,14 @@ var play = flag.Bool("play", false, "run the tests, and install Wine if it is mi
 
 func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	if !*play {
-		t.Skip("skipped: make windows runs it")
+		t.Skip("skipped: run this test with 'make windows'")
 	}
 	if lacks := install(t); lacks != "" {
 		systemtest.Impossible(t, lacks)
 	}
 	w := newWindows(t)
 	if said := w.run(t, "", "version"); !strings.HasSuffix(strings.TrimSpace(said), " windows/amd64") {
-		t.Errorf("version prints %q, want windows/amd64", said)
+		t.Errorf("the command 'version' printed %q, want windows/amd64 at the end", said)
 	}
 
 	b := w.serve(t)
@@ -50,7 +50,7 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 
 	b = w.serve(t)
 	if said := w.run(t, "", "consume", "--count", "2", "--url", b.url, "kept"); said != "one\ntwo\n" {
-		t.Errorf("after a restart the queue has %q, want one and two", said)
+		t.Errorf("after a restart the queue has %q, want the messages 'one' and 'two'", said)
 	}
 	b.interrupt(t)
 }
@@ -87,7 +87,7 @@ func (w *windows) serve(t *testing.T) *broker {
 	return b
 }
 
-// output collects a broker's log, and reports the address from its ready line.
+// output collects a broker's log, and reports the address from the line "broker is ready".
 type output struct {
 	text  []byte
 	found bool
@@ -117,7 +117,7 @@ func (b *broker) interrupt(t *testing.T) {
 	}
 }
 
-// run runs a command of the program, which must succeed, and returns what it prints.
+// run runs a command of the program and returns the command's output. The command must succeed.
 func (w *windows) run(t *testing.T, input string, args ...string) string {
 	t.Helper()
 	var complaint bytes.Buffer
