@@ -38,7 +38,7 @@ func (s *latencyShard) record(nanoseconds int64) {
 	_ = s.histogram.RecordValue(microseconds)
 }
 
-// merged returns one histogram of all shards.
+// merged returns one histogram that combines all shards.
 func (l *latencies) merged() *hdrhistogram.Histogram {
 	all := newHistogram()
 	for i := range l {

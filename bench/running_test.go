@@ -34,7 +34,7 @@ func TestRunningBrokersAreNamedWithURLsAndProcesses(t *testing.T) {
 	} {
 		peers, missing, err := peersOf(t.Context(), list, os.Args[0])
 		if err != nil || len(missing) > 0 {
-			t.Errorf("%s: missing %v, error %v, want neither", list, missing, err)
+			t.Errorf("%s: peersOf reports the missing peers %v and the error %v, want neither", list, missing, err)
 			continue
 		}
 		for i, target := range want {
@@ -46,7 +46,7 @@ func TestRunningBrokersAreNamedWithURLsAndProcesses(t *testing.T) {
 	}
 }
 
-// "secret" is part of a password and must not appear in any error.
+// The word "secret" is part of a password and must not appear in any error.
 func TestRunningBrokersThatCannotBeMeasuredAreRefused(t *testing.T) {
 	needProc(t)
 	for list, want := range map[string]string{

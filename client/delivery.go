@@ -1,15 +1,15 @@
 package client
 
 // Delivery is a message that was delivered from a queue. It is settled once: by the handler's
-// result, or by Ack, Reject or Requeue. The settlement is sent asynchronously; if the connection
-// breaks first, the message is delivered again.
+// result, or by Ack, Reject or Requeue. The settlement is sent asynchronously. If the connection
+// breaks before that, the message is delivered again.
 type Delivery struct {
 	Message
 	// Queue is the queue that delivered the message.
 	Queue string
 	// Redelivered means that the message may have been handled before.
 	Redelivered bool
-	// Attempt counts the handler's calls for this delivery, from 1.
+	// Attempt counts the handler's calls for this delivery, starting at 1.
 	Attempt int
 
 	subscription *subscription

@@ -18,8 +18,8 @@ var (
 	// message may be in its queue. The producer keeps retrying the message with the same sequence
 	// number. If the producer has to give up, the error wraps both ErrUnconfirmed and ErrNacked.
 	//
-	// A NotIdempotent producer never retries after a nack. If such a producer returns ErrNacked, the
-	// message may or may not be in the queue.
+	// A producer with the option NotIdempotent never retries after a nack. If such a producer returns
+	// ErrNacked, the message may or may not be in the queue.
 	ErrNacked = errors.New("client: nacked by the broker")
 	// ErrInvalid is wrapped by errors for input that can't be sent: a name or a property is too long,
 	// or a header has a type that AMQP does not support.

@@ -50,7 +50,7 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 			break
 		}
 		if err == nil {
-			_ = p.Close(deadline(t)) // The client may close it as well.
+			_ = p.Close(deadline(t)) // The client's Close may close this producer at the same time.
 		}
 	}
 	ended, cancel := context.WithCancel(context.Background())
@@ -134,8 +134,8 @@ func TestClientSkipsBrokerThatDiesDuringLogin(t *testing.T) {
 	}
 }
 
-// The broker accepts the arguments of all Queue fields for both queue types, and accepts them again
-// when the queue is redeclared.
+// The broker accepts the queue arguments that the fields of client.Queue produce, for both queue
+// types. It accepts them again when the queue is redeclared.
 func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	parallel(t)
 	var log strings.Builder
@@ -155,7 +155,7 @@ func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	}
 	// With MirrorMQ, the client logs the fields that the broker ignores.
 	if strings.Contains(log.String(), "[Copies]") == *onRabbitMQ {
-		t.Errorf("want a warning about Copies only with MirrorMQ; log: %s", log.String())
+		t.Errorf("want a warning about the field Copies with MirrorMQ, and none with RabbitMQ; log: %s", log.String())
 	}
 	quorum.TTL = time.Minute
 	var refused *client.BrokerError

@@ -25,7 +25,7 @@ func mustRefill(t testing.TB, l *Log, g entry.GroupID, list ...Entry) {
 	}
 }
 
-// some returns the entries of a group at these indexes.
+// some returns a group's entries at the given indexes.
 func some(g entry.GroupID, term uint64, size int, indexes ...uint64) []Entry {
 	var list []Entry
 	for _, i := range indexes {
@@ -127,7 +127,7 @@ func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 	f.hook(nil)
 	mustClose(t, l)
 	if n := records(t, dir, "refill"); n != len(brought)-1 {
-		t.Fatalf("%d refill records, want one per entry except for entry 3, which the log had", n)
+		t.Fatalf("the log has %d refill records, want one per entry except for entry 3, which the log already had", n)
 	}
 	l = mustOpen(t, dir, Options{})
 	installed(t, l)
@@ -149,7 +149,7 @@ func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 				transfer(t, l)
 				mustClose(t, l)
 				if n := records(t, dir, "refill"); n != len(brought)-1 {
-					t.Fatalf("%d refill records, want no duplicates from the retry", n)
+					t.Fatalf("the log has %d refill records, want no duplicates from the retry", n)
 				}
 				l = mustOpen(t, dir, Options{})
 			}
@@ -196,7 +196,7 @@ func TestAnUnfinishedRefillSurvivesCompaction(t *testing.T) {
 			t.Fatal("Bounds or Groups reports a group that has only refilled entries, want it omitted")
 		}
 		wantLast(t, l, 1, 1, 3)
-		wantEntry(t, l, 1, 1, 2, 30) // Read prefers the group's own entry.
+		wantEntry(t, l, 1, 1, 2, 30) // Read prefers the appended entry to the refilled one.
 		wantEntry(t, l, 1, 3, 20, 500)
 		for _, i := range []uint64{10, 90, 400} {
 			wantEntry(t, l, 7, 3, i, 500)
@@ -240,11 +240,11 @@ func TestAppendedEntriesSupersedeRefilledEntries(t *testing.T) {
 	}
 	l.Release(1, 4)
 	wantMissing(t, l, 1, 4)
-	mustRefill(t, l, 1, some(1, 1, 300, 4)...) // below the floor, so it joins the group at once
+	mustRefill(t, l, 1, some(1, 1, 300, 4)...) // Entry 4 is below the checkpoint, so it becomes part of the group at once.
 	wantLive(t, l, 1, 2, 5, 3, 4, 5)
 }
 
-// The stored commit index may lag behind the floor.
+// The stored commit index may lag behind the floor, which is the index of the latest checkpoint.
 func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SlackBytes: small})
@@ -262,8 +262,8 @@ func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 	}
 }
 
-// Two checkpoints are installed in turn. The first replaces entries at lower indexes than the second
-// does. The entries that the first replaces were written after the refill, and must not reappear.
+// Two checkpoints are installed in turn. The first checkpoint replaces entries at lower indexes than
+// the second does. Those entries were written after the refill, and must not reappear.
 func TestASecondInstallDoesNotRestoreReplacedEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
@@ -355,12 +355,13 @@ func TestLiveEntriesSkipsReleasedEntries(t *testing.T) {
 		return i < 200
 	})
 	if n != 2 {
-		t.Fatalf("fn was called %d times, want 2", n)
+		t.Fatalf("the callback was called %d times, want 2", n)
 	}
 }
 
-// A checkpoint replaces only records that were written before it. If compaction copied a conflicting
-// entry while the checkpoint is being installed, the copy would be a later record and would survive.
+// A checkpoint replaces only records that were written before it. Suppose that compaction copied a
+// conflicting entry during the checkpoint's installation. The copy would be a later record, so it
+// would survive.
 func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

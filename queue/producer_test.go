@@ -29,7 +29,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 	}
 }
 
-// publishes returns a producer's enqueue ops, one per sequence.
+// publishes returns a producer's enqueue ops, one per sequence number.
 func publishes(queues []entry.QueueID, producer string, sequences ...uint64) (ops []byte) {
 	for _, sequence := range sequences {
 		ops = AppendProducerSequence(ops, "/", "", []byte(producer), sequence)
@@ -38,7 +38,7 @@ func publishes(queues []entry.QueueID, producer string, sequences ...uint64) (op
 	return ops
 }
 
-// producerTest is a machine with two queues, and the effects of the last entry.
+// producerTest holds a state machine with two queues, and the effects of the last applied entry.
 type producerTest struct {
 	*testing.T
 	m  *Machine
@@ -51,7 +51,7 @@ func newProducerTest(t *testing.T) *producerTest {
 	return p
 }
 
-// apply applies ops as one entry at time now.
+// apply applies ops as one entry with the given timestamp.
 func (p *producerTest) apply(now int64, ops []byte) {
 	p.Helper()
 	if err := p.m.Apply(p.m.Applied()+1, AppendSubmission(AppendBatch(nil, now), 0, 0, ops), &p.fx); err != nil {
@@ -70,8 +70,8 @@ func (p *producerTest) expect(first, second uint64, dropped int) {
 	}
 }
 
-// A producer's publish is enqueued once in each of its queues, however its retries are ordered and
-// batched.
+// A producer's publish is enqueued once in each of its queues, no matter how the retries are ordered
+// and batched.
 func TestAProducersPublishIsEnqueuedOnce(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1, 2}, "p", 1, 2, 1, 4))
@@ -119,7 +119,8 @@ func TestSequencesAreTrackedPerUser(t *testing.T) {
 	p.expect(7, 0, 1)
 }
 
-// Sequences that release 0.1.0 recorded without a user are recognized for a day.
+// MirrorMQ 0.1.0 recorded sequence numbers without a user. They are still recognized for a day after
+// the upgrade.
 func TestARetryAfterTheUpgradeIsDeduplicated(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("", "p", 1, 2))
@@ -150,7 +151,8 @@ func TestAnExpiringPublishIsEnqueuedOnce(t *testing.T) {
 	p.expect(1, 0, 1)
 }
 
-// Below the window it is unknown whether a sequence was enqueued.
+// The machine remembers only a window of recent sequence numbers. For a number below that window,
+// it can't know whether the message was enqueued.
 func TestAPublishBelowTheWindowIsRefused(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 2, 1+ProducerWindow))
@@ -195,7 +197,7 @@ func TestAPublishWithoutAQueueIsNotRemembered(t *testing.T) {
 	p.expect(1, 0, 0)
 }
 
-// Sequences are remembered per producer, not with the messages.
+// Sequence numbers are stored with the producer, not with the messages.
 func TestAPublishIsRememberedWhenItsMessageIsGone(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 1))
@@ -260,7 +262,7 @@ func TestTheMemoryOfProducersIsBounded(t *testing.T) {
 	p.apply(1, publishes([]entry.QueueID{1}, "alone", 1))
 	p.apply(1, publishes([]entry.QueueID{1}, "alone", 1))
 	if len(p.m.producers.byKey) != 1 || p.fx.Duplicates != 1 {
-		t.Error("want exactly the newest producer remembered, even above the byte limit")
+		t.Error("want the newest producer, and no other, to be remembered even though it exceeds the byte limit")
 	}
 }
 
@@ -276,6 +278,6 @@ func TestLaterPublishesDoNotChangeASnapshot(t *testing.T) {
 	p.apply(3, publishes([]entry.QueueID{1}, "q", 10, 64, 65))
 	must(s.Checkpoint(&got))
 	if !bytes.Equal(got.Bytes(), want.Bytes()) {
-		t.Error("publishes applied after the snapshot changed its checkpoint")
+		t.Error("the snapshot's checkpoint was changed by publishes that were applied after the snapshot")
 	}
 }

@@ -85,8 +85,8 @@ func TestACutOffMessageIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzCodec checks round trips in both directions. Any sendable message that protobuf decodes must be
-// unchanged by a round trip through this codec. So must any message that this codec decodes.
+// FuzzCodec checks round trips in both directions. A round trip through this codec must not change
+// any sendable message that protobuf decodes, or any message that this codec itself decodes.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2, Payload: []byte("x")}, Entry{Term: 1, Index: 3, Kind: 1}),
@@ -144,7 +144,7 @@ func FuzzParseMembers(f *testing.F) {
 		}
 		again, more, err := ParseMembers(AppendMembers(nil, m))
 		if err != nil || len(more) > 0 || fmt.Sprint(again) != fmt.Sprint(m) || len(rest) > len(b) {
-			t.Fatalf("%+v becomes %+v, %d bytes left, error %v; want an exact round trip", m, again, len(more), err)
+			t.Fatalf("a round trip turns %+v into %+v, with %d bytes left and error %v; want no change", m, again, len(more), err)
 		}
 	})
 }

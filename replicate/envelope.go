@@ -9,13 +9,13 @@ import (
 // Envelope is a message for one or several members.
 type Envelope struct {
 	To []uint64
-	// Message is sent to each member in To. Ignore Message.To.
+	// Message is sent to each member in Envelope.To. Ignore the message's own To field.
 	Message *raftpb.Message
 }
 
 // Coalesce puts messages into envelopes. Identical appends or heartbeats to several mirrors share an
 // envelope, which is encoded and published once. Each member's messages stay in order. To save
-// allocations, pass the previous call's result, cut to length 0, as dst.
+// allocations, pass the previous call's result as dst, after cutting it to length 0.
 //
 // Two appends with the same term, index and entry count hold the same entries (log matching: Raft,
 // figure 3). If their commit indexes differ, all mirrors get the higher one. That is safe because a

@@ -82,7 +82,7 @@ func TestOldEntriesAreReadOnceInBoundedPieces(t *testing.T) {
 	m.log.largest = 0
 	flush(t, m)
 	if m.log.reads != 101 || m.log.largest > 1000 || len(m.applied) != 102 {
-		t.Errorf("%d entries read in pieces up to %d bytes, %d applied, want 101, at most 1000, and 102", m.log.reads, m.log.largest, len(m.applied))
+		t.Errorf("%d entries were read in pieces of up to %d bytes, and %d were applied; want 101 read in pieces of at most 1000, and 102 applied", m.log.reads, m.log.largest, len(m.applied))
 	}
 }
 
@@ -96,10 +96,10 @@ func TestOversizedEntryIsApplied(t *testing.T) {
 	propose(t, m, "b")
 	flush(t, m)
 	if n := len(m.applied); n != 4 || string(m.applied[2].Payload) != large || m.log.reads != 0 {
-		t.Errorf("%d entries applied, %d read, want 4 (including the large one) and 0", n, m.log.reads)
+		t.Errorf("%d entries were applied and %d were read, want 4 applied (including the large one) and 0 read", n, m.log.reads)
 	}
 	if _, ok := m.node.Ring().Get(3); ok {
-		t.Error("the ring still holds an entry that exceeds its limit and is no longer the newest")
+		t.Error("the ring still holds an entry that exceeds the ring's size limit and is no longer the newest")
 	}
 }
 
@@ -112,7 +112,7 @@ func TestCompletionCoversEarlierWrites(t *testing.T) {
 		}
 	}
 	if s := m.node.Status(); s.InFlightWrites != 3 || m.node.InFlight() != 3 || s.InFlightBytes != 3 || s.Uncommitted != 3 {
-		t.Errorf("the status is %+v, want 3 writes, entries and bytes in flight", s)
+		t.Errorf("the status is %+v, want 3 writes, 3 entries and 3 bytes in flight", s)
 	}
 	m.log.sync(-1)
 	m.completions = m.completions[2:]
@@ -205,8 +205,8 @@ func appendOf(term, prevTerm, prevIndex, commit uint64, entries ...Entry) *raftp
 
 func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 	m := follower(t)
-	// Leader 2 sends two more entries in term 1. In term 2 it replaces them with one entry, but its
-	// heartbeat's commit index still covers both.
+	// Leader 2 sends two more entries in term 1. In term 2 it replaces them with one entry, but the
+	// commit index in its heartbeat is still the index of the second replaced entry.
 	for _, message := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 1, Index: 3}),
 		appendOf(2, 1, 1, 1, Entry{Term: 2, Index: 2}),
@@ -264,7 +264,7 @@ func TestStepRefusesInvalidMessages(t *testing.T) {
 		t.Error(err)
 	}
 	if flush(t, m); m.node.Status().Last != (entry.Position{Term: 2, Index: 3}) {
-		t.Errorf("the status is %+v, want the last entry at 2/3", m.node.Status())
+		t.Errorf("the status is %+v, want the last entry at term 2, index 3", m.node.Status())
 	}
 }
 
@@ -389,7 +389,7 @@ func TestMembersChange(t *testing.T) {
 	propose(t, one, "a")
 	flush(t, one)
 	if one.node.Status().Commit != 2 {
-		t.Fatalf("with the entry on one of two disks the status is %+v, want commit 2", one.node.Status())
+		t.Fatalf("while only one of two disks has the entry, the status is %+v, want commit index 2", one.node.Status())
 	}
 	one.node.Tick()
 	flush(t, one)

@@ -8,17 +8,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// plan describes how the owners of a simulated group behave.
+// plan describes how the owners in a simulated group behave. An owner is the code that drives a Node.
 type plan struct {
 	// quorums lists the quorums that proposals choose from.
 	quorums []Quorum
-	// If held is set, the election timeout is disabled, so that only election rounds (see
+	// If this flag is set, the election timeout is disabled, so that only election rounds (see
 	// simulation.round) start elections.
 	held bool
-	// needed is the number of log positions that a round waits for. A round always waits for at least
-	// a majority.
+	// This is the number of members whose log positions a round waits for. A round always waits for
+	// at least a majority.
 	needed int
-	// If impatient is set, a round campaigns as soon as it has a majority, and ignores "needed".
+	// If this flag is set, a round campaigns as soon as it has a majority, and ignores the number above.
 	impatient bool
 }
 
@@ -85,8 +85,9 @@ func (s *simulation) lost() (lost []confirmed) {
 	return lost
 }
 
-// checkConfirmed checks that no confirmed entry was lost. Quorums below a majority guarantee that
-// only under a strict plan: one with "held" set and "impatient" not set.
+// checkConfirmed checks that no confirmed entry was lost. Quorums below a majority guarantee this
+// only under a strict plan, in which only rounds start elections and each round waits for all the
+// log positions that the plan requires.
 func (s *simulation) checkConfirmed() {
 	for _, c := range s.lost() {
 		if s.copies(c.quorum) > len(s.members)/2 || s.strict() && c.quorum != QuorumLeader {
@@ -97,7 +98,8 @@ func (s *simulation) checkConfirmed() {
 
 func (s *simulation) strict() bool { return s.plan.held && !s.plan.impatient }
 
-// checkpoint raises a member's floor, either as far as RetainFrom allows or to the last applied entry.
+// checkpoint raises a member's floor (the index of its checkpoint), either as far as RetainFrom
+// allows or to the last applied entry.
 func (s *simulation) checkpoint(m *simMember) {
 	if !m.up || m.node.Err() != nil {
 		return
@@ -164,8 +166,8 @@ func (s *simulation) reaches(a, b *simMember) bool {
 }
 
 // round simulates an election round of package elect in one step. The round starts only if m suspects
-// its leader. Each running member that m reaches takes part, unless that member is a leader. The
-// participants fence off the old leader, and the participant with the best log campaigns.
+// its leader. Every running member that m can reach takes part, except leaders. The participants
+// fence off the old leader (they refuse its term), and the participant with the best log campaigns.
 func (s *simulation) round(m *simMember) {
 	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
 		return
@@ -222,7 +224,7 @@ func (s *simulation) round(m *simMember) {
 	}
 }
 
-// steer makes one of the other calls that an owner may make at any time.
+// steer makes a random call on m's Node, from among the calls that an owner may make at any time.
 func (s *simulation) steer(m *simMember) {
 	if !m.up || m.node.Err() != nil {
 		return

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lock the main goroutine to the main thread, so that no test runs on it. A test needs its thread to
-// end, and Go never ends the main thread.
+// Lock the main goroutine to the main thread, so that no test runs on that thread. One test needs its
+// own thread to exit, and Go never ends the main thread.
 func init() { runtime.LockOSThread() }
 
 func cpuOfThisProcess(t *testing.T) time.Duration {
@@ -22,7 +22,8 @@ func cpuOfThisProcess(t *testing.T) time.Duration {
 	return usage.CPU
 }
 
-// In one second, an idle broker uses less CPU time than one clock tick of /proc/pid/stat.
+// The CPU time must be measured more finely than /proc/pid/stat does, because an idle broker uses
+// less than one clock tick per second.
 func TestCPUTimeIsFinerThanATick(t *testing.T) {
 	last := cpuOfThisProcess(t)
 	for range 1000 {
@@ -51,7 +52,7 @@ func TestCPUTimeIncludesExitedThreads(t *testing.T) {
 		runtime.Gosched()
 	}
 	if got := cpuOfThisProcess(t) - before; got < least {
-		t.Errorf("the process used %s, want at least the %s of its ended thread", got, least)
+		t.Errorf("the process used %s of CPU time, want at least the %s that its exited thread used", got, least)
 	}
 }
 

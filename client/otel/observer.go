@@ -1,7 +1,7 @@
 // Package otel reports the SDK's publishes and deliveries to OpenTelemetry. Spans and metrics
 // follow the semantic conventions for messaging and for RabbitMQ (version 1.41). The trace context
-// travels in message headers, as W3C traceparent with the usual propagator. The package is separate
-// so that programs that don't use OpenTelemetry don't link it.
+// travels in message headers; the usual propagator writes it as a W3C traceparent header. This is a
+// separate package so that only programs that use OpenTelemetry link its libraries.
 //
 //	c, err := client.Dial(ctx, urls, client.Config{Observer: otel.NewObserver(otel.Config{})})
 package otel

@@ -95,8 +95,8 @@ func rabbitEnvironment(c Config) []string {
 	}
 }
 
-// ready waits for the AMQP greeting, because RabbitMQ opens its listeners last. With the management
-// plugin it also checks the HTTP API.
+// ready checks that the node answers an AMQP protocol header, because RabbitMQ opens its listeners
+// last. With the management plugin it also checks the HTTP API.
 func (RabbitMQ) ready(ctx context.Context, c Config) error {
 	if err := greeted(ctx, c.AMQPPort); err != nil {
 		return err
@@ -132,8 +132,8 @@ func greeted(ctx context.Context, port int) error {
 	return nil
 }
 
-// The formed method waits until the first node sees all nodes online. The other nodes join that node
-// at their initial start; StartCluster makes sure that the first node is running by then.
+// formed waits until the first node sees all nodes online. The other nodes join that node when they
+// start for the first time. StartCluster makes sure that the first node is running by then.
 func (RabbitMQ) formed(ctx context.Context, all []Config) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, "rabbitmqctl"), "-q", "await_online_nodes", strconv.Itoa(len(all)))
 	cmd.Env = append(os.Environ(), rabbitEnvironment(all[0])...)
@@ -157,8 +157,8 @@ func (RabbitMQ) version(ctx context.Context) string {
 const mapperPatience = 5 * time.Second
 
 // cleanup stops the Erlang port mapper that the node left behind. Only this node and its cluster
-// use that mapper. The mapper refuses to stop while it believes that a node is running. An empty
-// c.members means that the last node has exited, so cleanup then retries for up to mapperPatience.
+// use that mapper. The mapper refuses to stop while it believes that a node is running. If c.members
+// is empty, the last node has exited, so cleanup retries for up to mapperPatience.
 func (RabbitMQ) cleanup(c Config) {
 	deadline := time.Now().Add(mapperPatience)
 	for {

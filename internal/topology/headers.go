@@ -13,17 +13,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// headersTable is a headers exchange's index. A binding requires one or more pairs, each a header
+// headersTable is a headers exchange's index. A binding requires one or more pairs; a pair is a header
 // name with a value. The buckets are keyed by such a pair, or by a name alone for bindings that only
-// require the header's presence. A bucket has two sorts of bindings, by their x-match argument:
-//   - "any" bindings that have the bucket's pair. That one pair is enough for a match.
-//   - "all" bindings, each filed under one of its pairs. The other pairs must then be
-//     compared too.
+// require the header's presence. A bucket holds two kinds of bindings:
+//   - Bindings with x-match "any" that have the bucket's pair. That one pair is enough for a match.
+//   - Bindings with x-match "all". Each is stored in the bucket of only one of its pairs, so its
+//     other pairs must be compared too.
 //
 // A message therefore costs one or two look-ups per header. The number of bindings matters only if
 // they share the same pairs.
 type headersTable struct {
-	always  leaf // "all" bindings without pairs: they match every message
+	always  leaf // bindings with x-match "all" and no pairs; they match every message
 	buckets map[string]*headersBucket
 }
 
@@ -37,8 +37,8 @@ type headersMatch struct {
 	binding *binding
 	any     bool
 	pairs   []headersPair
-	// These fields locate a binding with x-match "all": they hold the key of its bucket, and its index
-	// in that bucket.
+	// These fields locate a binding with x-match "all": they hold the key of the binding's bucket, and
+	// the binding's index in that bucket.
 	under string
 	at    int
 }
@@ -46,7 +46,7 @@ type headersMatch struct {
 // headersPair is a header that a binding requires.
 type headersPair struct {
 	name   string
-	exists bool   // the argument is void: the header only has to exist, with any value
+	exists bool   // true if the binding's argument is void; the header then may have any value
 	value  string // encoded by appendValue
 }
 
@@ -58,7 +58,7 @@ func (p *headersPair) bucket() string {
 	return string(append(b, p.value...))
 }
 
-// A value's encoding begins with a tag, so that values of different sorts differ.
+// A value's encoding begins with a tag, so that values of different kinds never encode alike.
 const (
 	existsTag = '?'
 	voidTag   = 'v'

@@ -12,11 +12,11 @@ import (
 type Queue struct {
 	ID    entry.QueueID
 	Group entry.GroupID
-	// Next and Former are set while the queue is relocated between groups; see Home.
+	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
 	Next, Former entry.GroupID
 	Vhost, Name  string
-	// Durable is false for every exclusive queue, whatever was declared, as in
-	// RabbitMQ.
+	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
+	// does the same.
 	Durable, Exclusive, AutoDelete bool
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
@@ -34,8 +34,8 @@ type Queue struct {
 	policies *atomic.Pointer[Applied]
 	// ordinal increases with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// in holds the bindings to this queue, indexed by binding.at. It is a pointer so that
-	// a Queue can be copied without the lock.
+	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
+	// that a Queue can be copied without the lock.
 	in *[]*binding
 }
 
@@ -45,11 +45,11 @@ func newPolicies(a *Applied) *atomic.Pointer[Applied] {
 	return p
 }
 
-// Volatile reports whether deleteVolatile may delete this queue. It is true only for the first
-// broker's in-memory queues. This must not change, because old logs must replay identically.
+// Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the
+// first broker's in-memory queues. This rule must not change, because old logs must replay identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
-// TakeDefaultType sets x-queue-type to the vhost's default if the declare omits that argument. The
+// TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument. The
 // queue stays classic if it can't have the default type. It also stays classic if it already exists
 // as a classic queue, so that redeclarations still work after the default has changed. The last
 // argument is the existing queue, or nil for a new queue.

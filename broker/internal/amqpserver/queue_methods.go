@@ -44,7 +44,8 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid quorum.
 	}
-	// A conflicting queue may belong to another broker (remote) or connection (orphan) that is gone.
+	// A conflicting queue may belong to a broker that is gone (first variable), or to a connection
+	// that is gone (second variable).
 	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {
@@ -75,7 +76,7 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	}
 	c.exclusive = c.exclusive || m.Exclusive
 	ch.run(ctx, m.ID(), func(ctx context.Context) error {
-		if orphan != nil { // Its deletion has begun, but may still be waiting for a majority.
+		if orphan != nil { // That queue's deletion has begun, but may still be waiting for a majority.
 			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
 			if _, err := c.server.metadata.Change(ctx, ops); err != nil {
 				return err
@@ -271,7 +272,7 @@ func (ch *channel) queueNamed(name string) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// queueFor finds the queue that is named in a method. The queue must exist and must not be
+// queueFor finds the queue that is named in an AMQP method. The queue must exist and must not be
 // exclusive to another connection. The user must have the given permission.
 func (ch *channel) queueFor(name string, action topology.Action) (*topology.Queue, error) {
 	name, err := ch.queueNamed(name)

@@ -99,7 +99,7 @@ func TestPlanRestoresRules(t *testing.T) {
 		}
 		made := len(p.rules.limits) + len(p.rules.parameters) + len(p.rules.topics)
 		if made != r.new || p.kept != r.kept || len(p.conflicts) != r.conflicts {
-			t.Errorf("%s: %d created, %d kept, conflicts %q; want %d, %d and %d conflicts", r.what, made, p.kept, p.conflicts, r.new, r.kept, r.conflicts)
+			t.Errorf("%s: the plan creates %d rules, keeps %d and has the conflicts %q; want %d created, %d kept and %d conflicts", r.what, made, p.kept, p.conflicts, r.new, r.kept, r.conflicts)
 		}
 	}
 }

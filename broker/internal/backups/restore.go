@@ -21,7 +21,7 @@ type Options struct {
 	Selected topology.Selection
 	// Append allows restoring into non-empty queues. The restored messages follow the existing ones.
 	Append bool
-	// By is the user that runs the restore.
+	// By is the name of the user that runs the restore.
 	By string
 }
 
@@ -146,8 +146,8 @@ func (j *restoration) declare(ctx context.Context) error {
 	})
 }
 
-// bind creates the bindings. It runs before enqueue, because messages may expire immediately and
-// their dead letters need routes.
+// bind creates the bindings. It must run before the messages are enqueued, because they may expire
+// immediately and their dead letters need routes.
 func (j *restoration) bind(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for i := range j.plan.bindings {

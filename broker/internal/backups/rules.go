@@ -73,11 +73,11 @@ func (r *rules) ofVhosts(c *changes) {
 	}
 }
 
-// findFull records a conflict for each vhost whose queue limit the restore would exceed.
+// findFull records a conflict for each vhost in which the restore would exceed the queue limit.
 func (p *plan) findFull(now *topology.State) {
 	for vhost, would := range base.InKeyOrder(now.QueueCountsWith(p.queues)) {
 		if most, limited := now.LimitsOf(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && would > most {
-			p.conflict("vhost %q may have %d queues, and would have %d", vhost, most, would)
+			p.conflict("vhost %q is limited to %d queues, but would have %d", vhost, most, would)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// stateFile, in the data directory, stores the topology's latest member list, from format level 1
-// on. A broker needs that list before it can read its groups.
+// stateFile is the file in the data directory that stores the topology's latest member list. It exists
+// at format level 1 and above. A broker needs that list before it can read its groups.
 const stateFile = "members.json"
 
 func readMembers(data string) (*topology.Members, error) {
@@ -82,10 +82,11 @@ func isAlone(m *topology.Members) bool {
 }
 
 // Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data
-// directory determines the names and supplies the addresses that the given map lacks. If that map
-// and the directory have only this broker in common, the directory belongs to another cluster and
-// OpenLayout will refuse it. The boolean argument is true if this broker has joined or is about to
-// join. In that case the map lists no other brokers.
+// directory determines the names, and supplies the addresses that are missing from the given map.
+//
+// If that map and the directory have only this broker in common, the directory belongs to another
+// cluster, and OpenLayout will refuse it. The boolean argument is true if this broker has joined a
+// cluster or is about to join one. In that case the map lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -117,7 +118,7 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 		return peers, nil
 	case joins && !member && wasRemoved(members, self):
 		return nil, fmt.Errorf("data directory: %w", ErrRemoved)
-	case joins && !member: // The broker would join again, with the votes it cast under its old name.
+	case joins && !member: // Without this error, the broker would join again and keep the votes that it cast under its old name.
 		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(activeNames(members), ", "), self)
 	}
@@ -141,7 +142,7 @@ type MembersKeeper struct {
 	kept uint64 // the version of the stored member list
 }
 
-// NewMembersKeeper returns the keeper of the directory that a layout was read from.
+// NewMembersKeeper returns a keeper for the data directory from which the given layout was read.
 func NewMembersKeeper(data string, read *Layout) *MembersKeeper {
 	return &MembersKeeper{data: data, kept: read.Members().Version}
 }

@@ -53,7 +53,8 @@ func TestPhaseIsForgottenWhenAPeerIsLost(t *testing.T) {
 	}
 }
 
-// Two brokers start while the third is unreachable. The third broker may have clients.
+// Two brokers start while the third is unreachable. They can't rule out that the third broker is
+// serving clients.
 func TestAllRestartingIsFalseWithAnUnreachablePeer(t *testing.T) {
 	n := startNetwork(t, "a", "b", "c")
 	n["a"].meet("b")

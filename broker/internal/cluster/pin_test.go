@@ -20,7 +20,7 @@ func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m = next; !m.Valid() {
-			t.Fatalf("Pin returned invalid members: %+v", m)
+			t.Fatalf("Pin returned an invalid member list: %+v", m)
 		}
 		m.Groups[g+1].Before = nil
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// This file has the election's part in quiescing a group, that is, in stopping the ticks of an idle
-// group. Packages raftgroup and elect explain the design.
+// This file holds the election code that takes part in quiescing a group, that is, in stopping the
+// ticks of an idle group. Packages raftgroup and elect explain the design.
 
 const (
 	// lateAnswers is how long a leader still expects answers to earlier messages after its group
@@ -52,7 +52,7 @@ func (e *election) Roused(now time.Time) {
 	if heard, known := e.cluster.watch.Remove(now, e.group); known {
 		e.elector.Resume(now, heard)
 	}
-	e.reportState(now) // The elector may have to handle the event that roused the loop.
+	e.reportState(now) // The elector may have to handle the event that woke the loop.
 }
 
 // rouseSilent wakes the quiescent groups whose leaders may be lost.

@@ -2,17 +2,18 @@
 // exchanges, bindings and the registry of queues. It also implements the operations that involve
 // both the registry and a queue's group: declaring, deleting and expiring queues.
 //
-// Every connection reads the replica (Store.View); changes go through the topology's
-// leader (Store.Change), which package cluster elects as in any other group. The pure
-// state machine is internal/topology.
+// Every connection reads the replica (Store.View). Changes go through the topology's leader
+// (Store.Change). Package cluster elects that leader in the same way as for any other group. The
+// pure state machine is internal/topology.
 //
 // # How does a policy change a queue?
 //
-//  1. The topology applies the policy and lists the queues that it affects (topology/policy.go).
+//  1. The topology applies the policy and lists the affected queues (topology/policy.go).
 //  2. replica.Apply passes them to Store.applyPolicies (policies.go).
 //  3. queueargs.Settings merges each queue's arguments with its policies.
 //  4. The leader of the queue's group proposes the merged settings if they differ from the current
-//     ones (Group.ApplyPolicies in package queuegroup). A new leader and Reconcile repeat that check.
+//     ones (Group.ApplyPolicies in package queuegroup). Each new leader repeats that check, and so
+//     does Reconcile.
 //
 // # Which group has a queue?
 //
@@ -32,8 +33,8 @@
 // and once a minute on each group's leader.
 //
 // If a broker can't unregister a queue because the topology has no majority, it retries later,
-// provided that the queue is still absent from its group: see the type removals.
+// provided that the queue is still absent from the queue's group: see the type "removals".
 //
-// A queue that is deleted along with its vhost, connection or broker leaves the registry first.
-// Every broker then drops the queue from the groups that the broker leads.
+// A queue that is deleted along with its vhost, connection or broker is unregistered first. Every
+// broker then deletes the queue from the groups that the broker leads.
 package metadata

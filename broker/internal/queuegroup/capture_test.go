@@ -50,7 +50,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	if _, err := u.capture(); !errors.Is(err, ErrCapturing) {
 		t.Errorf("a second capture returned %v, want ErrCapturing", err)
 	}
-	publish(messages) // This message is not part of the capture, so it is not held.
+	publish(messages) // This message is not part of the capture, so the capture does not keep its entry.
 	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 1, Last: messages + 1}})})
 	u.run()
 	kept := func() (n int) {

@@ -10,7 +10,7 @@ import (
 // The submission's Settlements tell the dispatcher which channel has the messages:
 //
 //	NoteSettled     runs before the submission, and frees the channel's prefetch
-//	AwaitRequeued   runs after it, and pauses the channel's consumers until a requeue is applied
+//	AwaitRequeued   runs after the submission, and pauses the channel's consumers until a requeue is applied
 //
 // If the queue has a dead-letter exchange, a rejection without requeue comes as a request instead of
 // a submission: see Group.reject.
@@ -18,9 +18,9 @@ import (
 // NoteSettled removes the messages that m settles or requeues from their channels.
 //
 // A resuming session repeats submissions that may have been lost. NoteSettled skips a submission that
-// is already applied, because a message that the submission requeued may since have been delivered
-// to the same channel. An unapplied submission may settle messages that no channel holds under this
-// leader. Those messages must not be delivered: see Dispatcher.Resubmitted.
+// is already applied. Such a submission may have requeued a message that has since been delivered to
+// the same channel again. A submission that is not applied yet may settle messages that no channel
+// holds under this leader. Those messages must not be delivered: see Dispatcher.Resubmitted.
 func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	if !from.Ready() {
 		if seq, _, _ := g.state.Session(from.ID()); m.SubmittedSeq() <= seq {
@@ -55,12 +55,12 @@ func (g *Group) requeueUnwritten(s gateway.Settlement) {
 	}
 }
 
-// requeues counts, for each queue, the requeues that are proposed and not applied yet.
+// requeues maps each queue to its number of requeue ops that are proposed but not applied yet.
 //
 // A requeued message is ready once its op is applied. A consumer that attaches before then must not
-// get a later message first. As in RabbitMQ, a client that closes its channel and consumes again
-// gets its messages in order, and a client that requeues a message gets it before the next one.
-// Other existing consumers may get later messages meanwhile.
+// get a later message first. This gives two guarantees that RabbitMQ also gives. A client that closes
+// its channel and consumes again gets its messages in order. A client that requeues a message gets
+// that message before the next one. Other existing consumers may get later messages meanwhile.
 type requeues map[entry.QueueID]int
 
 // noteRequeue counts a submitted requeue as pending until the requeue is applied.

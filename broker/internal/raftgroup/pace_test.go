@@ -34,7 +34,7 @@ func TestLingerGrowsWithEntryLatency(t *testing.T) {
 
 func TestAPublisherWithAFullWindowIsNotPipelining(t *testing.T) {
 	for name, c := range map[string]struct {
-		waiting []uint64 // unconfirmed publishes at each publish; the pattern repeats
+		waiting []uint64 // the number of unconfirmed publishes at each new publish; the pattern repeats
 		atLeast int      // bounds on how often IsPipelining is true in 100 publishes
 		atMost  int
 	}{

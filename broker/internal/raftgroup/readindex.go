@@ -18,11 +18,11 @@ type read struct {
 
 // AfterReadIndex runs f once all earlier submissions are applied or refused, and leadership has
 // been confirmed since the call. If this broker loses leadership first, f may be dropped or may
-// still run, so f must check Term and Err.
+// still run, so f must check Loop.Term and Loop.Err.
 //
 // If submissions are pending, their commit confirms leadership at no extra cost. Otherwise the loop
-// asks the mirrors once for all waiting reads: one round trip and no write. A single broker
-// need not ask.
+// asks the mirrors once for all waiting reads, which costs one round trip and no write. A broker
+// without mirrors need not ask.
 func (l *Loop) AfterReadIndex(f func()) {
 	if l.term == 0 || l.err != nil || len(l.pending) > 0 {
 		l.After(f)
@@ -34,7 +34,7 @@ func (l *Loop) AfterReadIndex(f func()) {
 	l.After(both.Done)
 }
 
-// sendReadIndex begins a round for the reads that have none yet.
+// sendReadIndex begins a ReadIndex round for the reads that have no round yet.
 func (l *Loop) sendReadIndex() {
 	r := &l.reads
 	n := len(r.waiting)

@@ -49,8 +49,8 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	server.Content()
 	server.ExpectAck(2)
 
-	// Cancelling the consumer removes the reply name, which the broker had put into reply_to. The
-	// requester may then consume again.
+	// Cancelling the consumer removes the reply name (the unique name that the broker had put into
+	// reply_to). The requester may then consume again.
 	bt.Call[*amqp.BasicCancelOk](client, &amqp.BasicCancel{ConsumerTag: "answers"})
 	nobodyWaits(t, address, name)
 	server.Publish("", name, "late", bt.Mandatory)

@@ -65,8 +65,8 @@ func (u *deadLetterBench) declareQueues(queues int) {
 	}
 }
 
-// measure calls kill, which causes n dead letters. It reports the CPU time that the broker and the
-// client use until all of them have arrived.
+// measure calls the given function, which must cause n dead letters. It reports the CPU time that
+// the broker and the client use until all the dead letters have arrived.
 func (u *deadLetterBench) measure(n int, kill func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage

@@ -16,7 +16,7 @@ import (
 )
 
 // changingCluster fakes the API of a broker whose cluster changes. After a change is requested,
-// each poll returns the next element of views. The last view repeats.
+// each poll returns the next view of the cluster. The last view repeats.
 type changingCluster struct {
 	mu     sync.Mutex
 	views  []httpapi.Cluster
@@ -49,8 +49,8 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 	return s.URL
 }
 
-// viewOf returns a cluster of b1 and the given brokers. The argument "moves" is the number of pending
-// moves. If it is positive, a group's copy is moving from b4 to b1.
+// viewOf returns a cluster of b1 and the given brokers. The first argument is the number of pending
+// moves. If that number is positive, a group's copy is moving from b4 to b1.
 func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 	v := httpapi.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
 	g := httpapi.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}
@@ -128,7 +128,7 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 			f := &changingCluster{views: c.views}
 			clitest.Run(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).Want(t, c.code, c.says)
 			if got := strings.Join(f.orders, ", "); got != c.orders {
-				t.Errorf("requested %s, want %s", got, c.orders)
+				t.Errorf("the command sent the requests %s, want %s", got, c.orders)
 			}
 		})
 	}
@@ -217,12 +217,12 @@ func TestStatusShowsChangesInProgress(t *testing.T) {
 		{viewOf(0, broker("b4", "draining", drained, func(b *httpapi.Broker) { b.Running = false })), "b4 is drained"},
 	} {
 		if got := describeChanges(&c.view); got != c.want {
-			t.Errorf("got %q, want %q", got, c.want)
+			t.Errorf("describeChanges = %q, want %q", got, c.want)
 		}
 	}
 	var out strings.Builder
 	v := viewOf(0, broker("b4", "active"))
 	if err := printCluster(&out, &v, nil, v.Brokers[0].Since, 0); err != nil || strings.Contains(out.String(), "Changing") {
-		t.Errorf("want a status without a Changing line, got %v: %s", err, out.String())
+		t.Errorf("printCluster returned %v and printed %s, want a status without the line \"Changing\"", err, out.String())
 	}
 }

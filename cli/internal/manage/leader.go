@@ -29,7 +29,7 @@ once the original leader has caught up.
 
 Examples:
    mirrormq leader orders
-   kill -9 $(mirrormq leader orders --pid)     (to see another one take over)`,
+   kill -9 $(mirrormq leader orders --pid)     (to see another broker take over)`,
 		Flags: api.Flags(
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
 			&cli.BoolFlag{Name: "pid", Usage: "print the leader's process id instead of its name; --api must list all brokers"},
@@ -94,8 +94,8 @@ func leaderNow(ctx context.Context, c *cli.Context, a *api.Client, queue string)
 }
 
 // pidOf returns the process id of the named broker, or "" if no broker in the comma-separated list
-// has that name. A broker that is not listed may run on another machine, where its process id would
-// be useless to the caller.
+// has that name. pidOf considers only listed brokers, because any other broker may run on another
+// machine, and its process id would then be useless to the caller.
 func pidOf(ctx context.Context, list, name string) string {
 	for address := range strings.SplitSeq(list, ",") {
 		a, err := api.New(address)

@@ -68,7 +68,7 @@ type ctl struct {
 	broker         string // the broker's name
 	api            *api.Client
 	in             io.Reader
-	out, err       io.Writer // both escape control characters
+	out, err       io.Writer // both writers escape control characters
 	styled         io.Writer // standard output without escaping, for bold titles
 	options        map[string]string
 	quiet, headers bool
@@ -307,7 +307,7 @@ func localAccess() (*localaccess.Access, error) {
 	return access, err
 }
 
-// say prints a status line, unless quiet is set.
+// say prints a status line, unless the options ask for quiet output.
 func (x *ctl) say(format string, args ...any) {
 	if !x.quiet {
 		fmt.Fprintf(x.out, format+"\n", args...)

@@ -26,7 +26,8 @@ func configOf(t *testing.T, args ...string) (config broker.Config, err error) {
 	return config, err
 }
 
-// withFlags parses the flags of serve, and calls action instead of starting a broker.
+// withFlags parses the flags of the command "serve", and calls the given function instead of starting
+// a broker.
 func withFlags(t *testing.T, args []string, action cli.ActionFunc) error {
 	command := Command()
 	command.Action = action
@@ -216,6 +217,6 @@ func TestWatermarks(t *testing.T) {
 		}
 	}
 	if _, err := parseWatermark("0.4", 0); err == nil {
-		t.Error("a share of unknown memory was accepted, want an error")
+		t.Error("a share of the memory was accepted although the memory size is unknown, want an error")
 	}
 }

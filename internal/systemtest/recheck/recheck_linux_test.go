@@ -46,7 +46,8 @@ func TestOnlyAnUnsteadyTestPassesAfterAFailure(t *testing.T) {
 			if err := os.WriteFile(binary, fmt.Appendf(nil, fakeTest, c.failsIn, c.prints), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			// The variable RUNS is set only for the first run: the later runs must inherit that run's environment.
+			// The variable RUNS is set only for the first run, to check that the later runs inherit that run's
+			// environment.
 			const steps = `RUNS=$1/runs $0 first "$1" "$2" && rm "$2" && $0 again "$1"`
 			out, err := exec.CommandContext(t.Context(), "sh", "-c", steps, "../../../.ci/recheck", dir, binary).CombinedOutput()
 			runs, _ := os.ReadFile(filepath.Join(dir, "runs"))

@@ -27,7 +27,7 @@ const (
 
 type broker struct {
 	command *exec.Cmd
-	output  *bytes.Buffer // read it only after the channel "exited" is closed
+	output  *bytes.Buffer // safe to read only after the process has exited
 	url     string
 	exited  chan struct{}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// A backup that is read slowly holds all messages that were queued when it began, even if they are
-// consumed and the log is compacted meanwhile. Their disk space is freed after the backup. The test
-// then restores the backup into a cluster of another size.
+// A backup holds all messages that were queued when it began. The test reads the backup slowly, and
+// meanwhile the messages are consumed and the log is compacted. The messages' disk space is freed
+// after the backup. The test then restores the backup into a cluster of another size.
 func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	needsLong(t)
 	const messages, size = 1200, 64 << 10
