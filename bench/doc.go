@@ -3,10 +3,10 @@
 // through NATS for JetStream, and starts them as processes (package launch). So the same scenario
 // runs unchanged against MirrorMQ, RabbitMQ and JetStream.
 //
-// Run runs a Scenario, which may have no messages (idle.go). Compare runs a scenario on several
-// brokers in turn; it starts them or uses running ones (running.go). Scenarios lists the named
-// scenarios. Idle, Backlog and Pinned measure memory, restart time and disk use. Command is the
-// command line for all of these.
+// Run runs a Scenario. A scenario without messages measures idle brokers (idle.go). Compare runs a
+// scenario on several brokers in turn; it starts them or uses running ones (running.go). Scenarios
+// lists the named scenarios. Idle, Backlog and Pinned measure memory, restart time and disk use.
+// Command is the command line for all of these.
 //
 // Subpackages: driver has the clients, peer has the built-in brokers to compare with, procstat
 // reads the resource use of processes, and report computes and prints the results.
@@ -26,18 +26,19 @@
 //
 // docs/benchmarks.md has figures for users. These findings, on two cores, explain them:
 //
-//   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only a quarter
-//     faster than ours. The driver in driver/lean.go uses far less CPU than amqp091-go.
+//   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only 25 %
+//     faster than MirrorMQ. The driver in driver/lean.go uses far less CPU than amqp091-go.
 //   - At full load about 100 messages share each fsync. Two kinds of overhead remain. One is
 //     copying: by the NATS server between brokers (3 to 4 %), and by raft (1 %). The other is the
 //     wait for one batch's fsync before the next batch is built.
 //   - For single messages the main cost is thread switches. With three brokers, a confirm passes
 //     through four processes, and a switch takes 5 to 10 µs. To save switches, no thread waits in
 //     an fsync, and Go's monitor thread is woken rarely (package internal/processors).
-//   - With one broker a confirm takes little more than one fsync. With three it needs the fsyncs of
-//     two brokers, which are slower on a shared disk. A planned stop takes four fsyncs in a row.
-//   - At a fixed rate, three brokers, their clients and the disk can overload two cores. The machine
-//     then determines the p99: all processes stall for a few milliseconds and resume together (perf
-//     sched timehist). Fewer fsyncs help: see --commit-delay.
+//   - With one broker, a confirm takes little more than one fsync. With three brokers, it needs the
+//     fsyncs of two brokers, which are slower on a shared disk. A planned stop takes four fsyncs in
+//     a row.
+//   - At a fixed rate, three brokers, their clients and the disk can overload two cores. In that case
+//     the machine determines the p99 latency: all processes stall for a few milliseconds and resume
+//     together, as `perf sched timehist` shows. Fewer fsyncs help: see --commit-delay.
 //   - Turning off Go's garbage collector, or setting madvdontneed=0, makes no difference.
 package bench

@@ -23,7 +23,7 @@ type IdleReport struct {
 	Connections, Channels int
 	// Opening is how long it took to open all connections.
 	Opening time.Duration
-	// Before and After are the broker's memory without and with the connections.
+	// The next two fields are the broker's memory before and after the connections were opened.
 	Before, After procstat.Usage
 }
 
@@ -42,8 +42,8 @@ func (r IdleReport) Write(w io.Writer) error {
 func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
 // Idle opens connections with the given number of channels each, leaves them idle for the given
-// duration, and reports the broker's memory. In this process, amqp091-go uses a few goroutines and
-// buffers for each connection.
+// duration, and reports the broker's memory. The calling process needs resources too: amqp091-go uses
+// a few goroutines and buffers for each connection.
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
 	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
 	if len(target.PIDs) == 0 {

@@ -69,7 +69,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	c.Declare("q", bt.DurableQueue)
 	c.Publish("", "q", "kept")
 	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
-	bt.Eventually(t, "1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
+	bt.Eventually(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
 	reachAll := cutOffFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -141,7 +141,7 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
 	bt.Must(t, err)
 	c.Publish("", "made again", "kept")
-	bt.Eventually(t, "1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
+	bt.Eventually(t, "the recreated queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
 	reach()
 	bt.Within(t, 2*bt.Timeout, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {

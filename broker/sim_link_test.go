@@ -22,8 +22,8 @@ type simOut struct {
 	progress                time.Duration
 	arrives                 time.Duration // arrival time of the previous frame
 	fullUntil               time.Duration
-	// For the Transfer class, consumed counts the written messages that the receiver has credited
-	// back, and queued counts those that are not written yet. refused is true if a send found no room.
+	// For the Transfer class, the next two fields count the written messages for which the receiver has
+	// returned credit, and the messages that are not written yet. The flag is true if a send found no room.
 	consumed, queued uint64
 	refused          bool
 }
@@ -53,7 +53,7 @@ func (b *simBackbone) renew(key simLinkKey, down bool) {
 	}
 }
 
-// tend probes for frames that were sent but have not arrived.
+// tend sends a probe if frames were sent but have not arrived.
 func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	b.credited(key, l, l.consumed)
 	owed := key.class == backbone.Transfer && l.consumed < l.written
@@ -208,7 +208,7 @@ func (b *simBackbone) SendLink(c backbone.Class, to []string, payload ...[]byte)
 	return nil
 }
 
-// post sends a message of a transfer before the next event.
+// post sends a message of the Transfer class before the simulation's next event.
 func (b *simBackbone) post(key simLinkKey, l *simOut, payload []byte) {
 	life := l.life
 	l.queued++

@@ -40,7 +40,7 @@ func (w *world) others(but *node) []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == but || n.state != runs })
 }
 
-// steady runs the simulation for the duration d, and checks that node l stays the leader.
+// steady runs the simulation for the given duration, and checks that the given node stays the leader.
 func (w *world) steady(l *node, d time.Duration) {
 	w.t.Helper()
 	term := l.term
@@ -94,7 +94,7 @@ func TestLeaderlessTimeIsBounded(t *testing.T) {
 					w.fatalf("%s: the election took %v, want at most %v", c.what, d, c.limit)
 				}
 				if best := w.best(old); l.last.Index < best.last.Index {
-					w.fatalf("%s was promoted at %v, although %s is ahead at %v", l.name, l.last, best.name, best.last)
+					w.fatalf("%s was promoted at log position %v, although %s is ahead, at position %v", l.name, l.last, best.name, best.last)
 				}
 				took = append(took, d)
 			}
@@ -112,7 +112,7 @@ func TestAPausedLeaderComesBackAsAMirror(t *testing.T) {
 	w.resume(old)
 	w.step()
 	if old.elector.Leads() {
-		t.Error("the old leader still reports Leads after it heard of its successor")
+		t.Error("Leads still returns true on the old leader after it heard of its successor")
 	}
 	w.run(200 * millisecond)
 	if old.role == raft.StateLeader {
@@ -145,7 +145,7 @@ func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 			w.cut[[2]int{l.id, deaf.id}] = true
 			w.steady(l, 20*time.Second)
 			if deaf.elector.Status().Round == 0 {
-				t.Error("the cut-off mirror opened no round")
+				t.Error("the cut-off mirror opened no election round")
 			}
 			w.tell(deaf, l.name, false, 0) // The mirror's backbone now also reports the leader as down.
 			w.steady(l, 5*time.Second)
@@ -178,8 +178,8 @@ func TestSecondBestMirrorCampaignsIfTheBestCannotWin(t *testing.T) {
 		old := w.settle()
 		w.run(time.Second)
 		w.kill(old)
-		// The best mirror's vote requests are lost. Its positions still arrive, because they use
-		// another connection.
+		// The best mirror's vote requests are lost. The other mirrors still learn its log position,
+		// because positions are sent over another connection.
 		mute := w.others(old)[0]
 		w.mute = mute
 		took, l := w.leaderless(old)
@@ -271,7 +271,7 @@ func TestAQuorumBelowAMajorityWaitsForPositions(t *testing.T) {
 		w.kill(old)
 		w.run(4 * time.Second)
 		if l := w.leader(); l != nil {
-			w.fatalf("%s was elected without knowing the position of %s", l.name, held.name)
+			w.fatalf("%s was elected although the log position of %s was unknown", l.name, held.name)
 		}
 		w.resume(held)
 		began := w.now
@@ -337,7 +337,7 @@ func TestFenceTimeoutSkipsUnelectableBestMirror(t *testing.T) {
 	old := w.settle()
 	w.run(time.Second)
 	held := w.onlyAt(old)
-	w.mute = held // This mirror's positions are heard, but it cannot be elected.
+	w.mute = held // The others learn this mirror's log position, but the mirror cannot be elected.
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if l == held || took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
@@ -350,8 +350,8 @@ func TestLeadershipTransferFreesAFencedMirror(t *testing.T) {
 	l := w.settle()
 	w.run(time.Second)
 	mirror, term := w.others(l)[0], l.term
-	// The mirror joins a round in which a majority has lost the leader. The other mirrors then hear
-	// the leader again.
+	// The mirror joins an election round in which a majority has lost contact with the leader. The
+	// other mirrors then hear from the leader again.
 	for _, from := range w.others(l)[1:3] {
 		w.cut[[2]int{l.id, mirror.id}] = true
 		mirror.elector.Receive(w.now, from.name, Message{Kind: LeaderMissing, Group: 7, Term: term, Round: term + 1, Last: from.last})

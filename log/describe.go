@@ -15,8 +15,8 @@ type Summary struct {
 	Incarnation uint64
 	// InUse is set if a broker has the log open.
 	InUse bool
-	// Group is the highest group id that Describe found, or -1. It finds groups by their checkpoints;
-	// a clean shutdown leaves a checkpoint for each group.
+	// Group is the highest group id that Describe found, or -1. Describe finds groups by their
+	// checkpoints; a clean shutdown leaves a checkpoint for each group.
 	Group int
 	Bytes int64 // on disk
 }

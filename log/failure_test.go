@@ -34,7 +34,7 @@ func wantStopped(t *testing.T, l *Log, want error) {
 	}
 }
 
-// A write that succeeded after a failed one would leave a hole.
+// If a write succeeded after a failed write, the log would have a hole.
 func TestAFailedWriteIsFinal(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
@@ -54,7 +54,7 @@ func TestAFailedWriteIsFinal(t *testing.T) {
 	wantLast(t, l, 1, 1, 1)
 }
 
-// A failed fsync marks its pages clean, so the next fsync succeeds without writing them.
+// After a failed fsync the kernel marks the pages clean, so the next fsync succeeds without writing them.
 func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
@@ -78,12 +78,12 @@ func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 
 func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 	for name, list := range map[string][]Entry{
-		"past the end":     entries(1, 1, 5, 1, 9),
-		"below the floor":  entries(1, 1, 2, 1, 9),
-		"index zero":       entries(1, 1, 0, 1, 9),
-		"skipped index":    append(entries(1, 1, 4, 1, 9), entries(1, 1, 6, 1, 9)...),
-		"repeated index":   append(entries(1, 1, 4, 2, 9), entries(1, 1, 4, 1, 9)...),
-		"a group's second": entries(2, 1, 2, 1, 9),
+		"entry past the end":    entries(1, 1, 5, 1, 9),
+		"entry below the floor": entries(1, 1, 2, 1, 9),
+		"index zero":            entries(1, 1, 0, 1, 9),
+		"skipped index":         append(entries(1, 1, 4, 1, 9), entries(1, 1, 6, 1, 9)...),
+		"repeated index":        append(entries(1, 1, 4, 2, 9), entries(1, 1, 4, 1, 9)...),
+		"a group's second":      entries(2, 1, 2, 1, 9),
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := mustOpen(t, t.TempDir(), Options{})
@@ -95,7 +95,7 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 				id.Group = 2
 			}
 			if err := await(l, id); !errors.Is(err, ErrInvalidAppend) {
-				t.Fatalf("%v: the append returned %v, want ErrInvalidAppend", g, err)
+				t.Fatalf("the append that begins with entry %v returned %v, want ErrInvalidAppend", g, err)
 			}
 			if err := l.Close(); !errors.Is(err, ErrInvalidAppend) {
 				t.Fatalf("Close = %v, want ErrInvalidAppend", err)
@@ -301,7 +301,7 @@ func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 		n := len(items)
 		synctest.Wait()
 		if len(q.mu.waiting) != 0 {
-			t.Fatal("more appends were queued, want the appends that the writer has taken to count against the bound")
+			t.Fatal("the queue accepted more appends, want the appends that the writer has taken to count towards its limit")
 		}
 		q.finished(n, n*size)
 		synctest.Wait()
@@ -365,13 +365,13 @@ func TestPolicies(t *testing.T) {
 				<-synced // The fsync comes after the interval, even without another append.
 			case Never:
 				if len(synced) != 0 {
-					t.Fatal("the policy Never synced an append")
+					t.Fatal("the log synced an append under the policy Never")
 				}
 			}
 			for len(synced) > 0 {
 				<-synced
 			}
-			// A vote is durable whatever the policy.
+			// A vote is durable under every fsync policy.
 			mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 2, Vote: 3}})
 			if len(synced) == 0 {
 				t.Fatal("a vote was not synced")

@@ -13,10 +13,10 @@ import (
 // script runs a file of testdata: each command does one thing to one member,
 // and prints what the member then hands to its log, sends, and applies.
 //
-//	group voters=(1,2,3)          makes the members, with empty logs
+//	group voters=(1,2,3)          creates the members, with empty logs
 //	campaign|tick|advance|complete|crash|restart|status|log id=1
 //	propose id=1 [lines]          proposes one entry per line
-//	sync id=1 [n=2]               the n oldest writes are durable, all by default
+//	sync id=1 [n=2]               makes the n oldest writes durable, or all writes by default
 //	crash id=1 [keep=1]           "keep" is the number of pending writes that survive
 //	fail id=1                     the disk breaks
 //	checkpoint id=1 index=3       raises the log's floor
@@ -26,12 +26,14 @@ import (
 //	exchange [among=(1,2)]        flushes and delivers until nothing is left to do; messages to
 //	                              other members are lost
 //	forget|paused|need-snapshot|retain-from id=1
-//	read-index id=1 n=5           asks whether the member leads; read-confirmed prints the result
-//	fence|raise-term id=1 term=5  fence also prints the durable fence
+//	read-index id=1 n=5           asks whether the member leads; the command read-confirmed
+//	                              prints the result
+//	fence|raise-term id=1 term=5  the command fence also prints the durable fence: the member
+//	                              refuses lower terms
 //	disable-elections id=1 [off]
 //	transfer|unreachable|send-commits id=1 to=2
 //	send-delayed|expect-quorum id=1
-//	confirmed id=1                the index that each quorum has reached
+//	confirmed id=1                prints the index that each quorum has reached
 //	install id=3 from=1           member 3 installs member 1's newest checkpoint
 type script struct {
 	members []*member

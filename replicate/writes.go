@@ -8,22 +8,22 @@ type writeQueue struct {
 	// queue[head:] are the writes. Their numbers are consecutive.
 	queue []write
 	head  int
-	// next is the number of the newest write that was ever pushed, or 0 if there was none.
+	// writeQueue.next is the number of the newest write that was ever pushed, or 0 if there was none.
 	next uint64
-	// entries and bytes are sums over the writes in the queue.
+	// The next two fields are sums over the writes in the queue.
 	entries int
 	bytes   uint64
 }
 
 type write struct {
 	number uint64
-	// first is the index of the write's first entry, or 0 if it has no entries.
+	// write.first is the index of the write's first entry, or 0 if it has no entries.
 	first   uint64
 	entries int
 	bytes   uint64
 	// responses are sent, or passed to the local raft, once this write and all earlier writes are durable.
 	responses []*raftpb.Message
-	// done is set if this write became durable before an earlier write.
+	// write.done is set if this write became durable before an earlier write.
 	done bool
 }
 
@@ -65,9 +65,9 @@ func (q *writeQueue) attachToNewest(responses []*raftpb.Message) bool {
 	return true
 }
 
-// isAttested reports whether one of the responses already reports the same stable entries to raft
-// as r. raft creates such a response for each change of the commit index while entries are
-// unstable.
+// isAttested reports whether one of the responses already tells raft what r would tell it: that the
+// same entries are on disk. raft creates such a response for each change of the commit index while
+// some entries are not on disk yet.
 func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
 	if r.GetType() != raftpb.MsgStorageAppendResp || r.GetSnapshot() != nil {
 		return false
@@ -111,7 +111,7 @@ func (q *writeQueue) done(number uint64) {
 	}
 }
 
-// pop removes the oldest write if its number is at most upto or if it is marked as done.
+// pop removes the oldest write if its number is at most the given number, or if it is marked as done.
 func (q *writeQueue) pop(upto uint64) (responses []*raftpb.Message, ok bool) {
 	if q.len() == 0 || q.queue[q.head].number > upto && !q.queue[q.head].done {
 		return nil, false

@@ -21,8 +21,8 @@ type Frame struct {
 	Payload []byte
 }
 
-// MaxBody returns the longest payload that fits in a frame of frameMax octets. If frameMax is 0,
-// only the 32-bit size field limits it.
+// MaxBody returns the length of the longest payload that fits in a frame of frameMax octets. If
+// frameMax is 0, only the 32-bit size field limits the payload.
 func MaxBody(frameMax uint32) int {
 	if frameMax == 0 {
 		return 1<<32 - 1

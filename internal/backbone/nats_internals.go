@@ -27,14 +27,16 @@ import (
 // server, and fail if another version changes these log texts or behaviors.
 //
 //  1. serverLogger reads log texts, because no callback or event reports a closed or refused route.
-//     Without those texts, a killed leader would be noticed only at the next hello, up to 100 ms later.
+//     Without those texts, a killed leader would be noticed only at the next hello (the periodic
+//     sign of life between brokers), up to 100 ms later.
 //     Test: TestTheServerLogsClosedAndRefusedRoutes.
 //  2. watchRoutes restarts a server that keeps a dead route, because no API call removes such a route.
 //     Test: TestDeadRegisteredRouteIsReplaced.
-//  3. watchDials finds "forgotten" brokers: the server has stopped dialing them, and doesn't report it.
+//  3. watchDials finds "forgotten" brokers, which the server has silently stopped dialing.
 //     Test: TestPeerIsRedialedAfterStaleDNSAnswers.
 //  4. The type route speaks NATS's server-to-server protocol, because a broker's backbone address
-//     accepts no other. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
+//     accepts no other protocol.
+//     Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
 
 // serverLogger forwards the embedded server's log lines. Most lines repeat what the backbone itself
 // logs, so they get the debug level. The logger also watches for closed routes, which the server
@@ -109,8 +111,9 @@ const (
 	// paused broker that is about to be redialed looks forgotten.
 	routeCheck = 500 * time.Millisecond
 	deadChecks = 4
-	// forgottenChecks is the number of checks (5 s in all) for which a busy server may dial by itself.
-	// The wait is needed because redialing closes the routes that the server has rebuilt so far.
+	// forgottenChecks is the number of checks (5 s in all) during which the backbone lets a busy server
+	// dial by itself. The backbone waits, because a redial closes the routes that the server has
+	// already rebuilt.
 	forgottenChecks = 10
 	// idleRouteCheck replaces routeCheck while all peers are up.
 	idleRouteCheck = 2 * time.Second
@@ -129,10 +132,11 @@ func (b *Backbone) checkInterval() time.Duration {
 // watchRoutes makes all changes to the running server. It follows changes of address, redials
 // forgotten brokers, and restarts the server if it has a dead route.
 //
-// The server checks a new route connection and registers it later. A connection that closes
-// in between, as happens on an overloaded machine, stays registered. The server then refuses every
-// later connection of that class to the same broker as a duplicate. Only a restart clears this. A
-// restarted server has a new id, so a restart also helps if the dead route is in the peer's server.
+// The server checks a new route connection and registers it later. If the connection closes in
+// between, as happens on an overloaded machine, it stays registered as a dead route. The server then
+// refuses every later connection of that class to the same broker as a duplicate. Only a restart
+// removes the dead route. A restarted server has a new id, so a restart also helps if the dead route
+// is in the peer's server.
 func (b *Backbone) watchRoutes() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -179,8 +183,8 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 		return nil // The call never fails.
 	}
 	for _, r := range routes.Routes {
-		// Skip the default account's routes, which are unused. Skip Ask's routes too: their names are
-		// never reused, so they block no later route.
+		// Skip the default account's routes, which are unused. Also skip the routes that the function Ask
+		// opens: their names are never reused, so they block no later route.
 		if r.IP == "" && r.Account != "" && !strings.HasPrefix(r.RemoteName, askerName) {
 			dead = append(dead, r)
 		}
@@ -248,7 +252,7 @@ func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
 	for checks := 0; ; checks++ {
 		r, s := b.roster(), b.embedded()
 		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
-			return false, nil // Either the peer is responsible for dialing, or it is already connected directly.
+			return false, nil // Either the peer is responsible for dialing, or a direct route to it exists.
 		}
 		if checks == forgottenChecks {
 			return true, nil
@@ -301,7 +305,7 @@ func openRoute(ctx context.Context, c Config, address string) (*route, error) {
 	return r, nil
 }
 
-// until makes reads and writes fail once ctx ends. Calling the returned function cancels that.
+// until makes reads and writes fail once ctx ends. The returned function stops watching ctx.
 func (r *route) until(ctx context.Context) (release func()) {
 	_ = r.SetDeadline(time.Time{})
 	stop := context.AfterFunc(ctx, func() { _ = r.SetDeadline(time.Unix(1, 0)) })
@@ -395,8 +399,8 @@ func (r *route) line() ([]byte, error) {
 	}
 }
 
-// register registers the connection as a route of the class Beats, and reports whether the broker
-// subscribes to subject.
+// register registers the connection as a route of the class Beats, and reports whether the other
+// broker subscribes to the given subject.
 func (r *route) register(ctx context.Context, subject string) (takes bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, quietFor)
 	defer cancel()

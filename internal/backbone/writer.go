@@ -2,7 +2,8 @@ package backbone
 
 import "sync"
 
-// Limits of a class's send queues. Data frames are bounded separately, by Config.Transit per link.
+// Limits of the send queues of one traffic class. Data frames have a separate limit: Config.Transit
+// per link.
 const (
 	maxControls      = 4096
 	maxDatagrams     = 4096
@@ -14,14 +15,14 @@ const (
 // part of the client protocol.
 type item struct {
 	subject, reply string
-	to             uint64 // the set of recipients for which a detour may be used
+	to             uint64 // the set of recipients that may be reached by a detour through another broker
 	bytes          []byte
-	frame          *frame // set for a data frame; owns bytes
+	frame          *frame // set for a data frame; the frame owns the item's bytes
 	datagram       bool
 }
 
-// writer publishes one class's messages on its own goroutine, because a publish may block on the
-// embedded server, and Send and SendLink must never block. Control frames overtake data, so that a
+// writer publishes the messages of one traffic class on its own goroutine. A publish may block on the
+// embedded server, but Send and SendLink must never block. Control frames overtake data, so that a
 // full link does not delay credit for the other direction.
 type writer struct {
 	publish func(item)
@@ -121,7 +122,7 @@ func (w *writer) run() {
 	}
 }
 
-// take removes the next items to publish from the queues, and appends them to burst.
+// take removes the next items to publish from the queues, and appends them to the given slice.
 func (w *writer) take(burst []item) (_ []item, closed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

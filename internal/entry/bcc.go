@@ -1,7 +1,7 @@
 package entry
 
 // bccMark is the prefix of the properties field if a Content has BCC keys. A client's properties
-// never begin with these bytes. In AMQP the bytes would announce a second word of property flags,
+// never begin with these bytes, because in AMQP they would announce a second word of property flags,
 // and brokers refuse such properties.
 const bccMark = "\x00\x01"
 

@@ -13,7 +13,7 @@ type Counters struct {
 	Get              uint64 // basic.get with acknowledgement
 	GetNoAck         uint64 // basic.get without acknowledgement
 	GetEmpty         uint64 // basic.get that found nothing
-	Redeliver        uint64 // redeliveries among Deliver and Get
+	Redeliver        uint64 // how many of the Deliver and Get messages were redeliveries
 	Ack              uint64 // messages acknowledged
 }
 
@@ -47,7 +47,7 @@ type Published struct {
 	Sizes       [len(MessageSizes) + 1]uint64
 }
 
-// Add adds other to p.
+// Add adds the given counts to p.
 func (p *Published) Add(other *Published) {
 	p.Confirmable += other.Confirmable
 	p.Routed += other.Routed

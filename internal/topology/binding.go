@@ -28,7 +28,7 @@ type binding struct {
 	// tables have equal encodings.
 	arguments string
 	table     amqp.Table
-	// at is this binding's index in the destination's list of bindings.
+	// binding.at is this binding's index in the destination's list of bindings.
 	at int
 	// match is the binding's entry in the index of a headers exchange.
 	match *headersMatch

@@ -212,7 +212,7 @@ func AppendDeletePermission(dst []byte, user, vhost string) []byte {
 	return varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePermission)), user), vhost)
 }
 
-// AppendDeclareExchange declares an exchange. It ignores e.Predeclared, and e.Alternate is derived
+// AppendDeclareExchange declares an exchange. The op ignores e.Predeclared, and derives e.Alternate
 // from e.Arguments. If the arguments can't be encoded, the function returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
 	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)

@@ -13,7 +13,7 @@ import (
 const maxValueDepth = 64
 
 // jsonTable converts any AMQP table to values that encoding/json can encode. It never returns nil,
-// because RabbitMQ prints {} for no arguments.
+// because RabbitMQ prints {} when there are no arguments.
 func jsonTable(table map[string]any) map[string]any {
 	out := make(map[string]any, len(table))
 	for k, v := range table {
@@ -70,7 +70,8 @@ func jsonFloat(f float64) any {
 
 func printable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// flag and number are request fields that also accept strings, since tools send "true" and "5".
+// The types flag and number are for request fields. They also accept JSON strings, since tools send
+// "true" and "5".
 type (
 	flag   bool
 	number int

@@ -34,13 +34,14 @@ type writer struct {
 	slot    slots.Slot
 	sink    *amqp.Sink
 	buffer  []byte    // frames that are not written yet
-	encoded []encoded // the deliveries in buffer
+	encoded []encoded // the deliveries whose frames are in the buffer
 	large   loadedBody
 
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
-	// epoch is the pause detector's epoch when the writer last checked. Deliveries of an earlier
-	// epoch may be stale. The field "stale" lists the deliveries that are held back (see stale.go).
+	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch
+	// may be stale: the leader may have reassigned its message while this process was paused. The next
+	// field lists the deliveries that are held back for that reason (see stale.go).
 	epoch uint32
 	stale []delivery
 
@@ -161,7 +162,7 @@ func (w *writer) encode(d *delivery) error {
 		return nil
 	}
 	if d.ref.Size >= largeBody {
-		if err := w.flush(); err != nil { // Flush first: reserveBody may block for long.
+		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
 			return err
 		}
 		if err := w.reserveBody(int(d.ref.Size)); err != nil {

@@ -27,7 +27,7 @@ type plan struct {
 	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
 	// has no guest, but has another user that can manage users.
 	dropsGuest bool
-	// existing maps queues of the backup to their existing counterparts.
+	// plan.existing maps the queues of the backup to their counterparts in the cluster.
 	existing map[*topology.Queue]*topology.Queue
 	kept     int
 	// conflicts describes the objects that exist but differ from the backup.
@@ -87,9 +87,9 @@ func compare(wanted, now *topology.State, by string) *plan {
 	return p
 }
 
-// missing returns the wanted objects that don't exist now. If an object exists but differs, missing
-// asks the callback for a description, and records a non-empty description as a conflict. All other
-// existing objects count as kept.
+// missing returns the objects of the backup that don't exist now. If an object exists but differs,
+// the callback describes the difference, and a non-empty description is recorded as a conflict. All
+// other existing objects count as kept.
 func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
 	index := topology.ByKey(now)
 	for _, one := range wanted {
@@ -158,8 +158,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 			p.conflict("user %q has a different password or different tags", u.Name)
 		}
 	}
-	// First create the users that can manage users. The restore may demote guest, and that is
-	// refused while guest is the only such user.
+	// First create the users that can manage users. The restore may take that right from guest,
+	// which is refused while guest is the only user that has the right.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
 	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
 	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {

@@ -154,7 +154,7 @@ func (c Client) ExpectEmpty(queue string) {
 	c.ExpectQueue(queue, "")
 }
 
-// Take takes up to n messages from a queue and returns their bodies. A star marks a redelivery.
+// Take takes up to n messages from a queue and returns their bodies. A "*" marks a redelivery.
 func (c Client) Take(queue string, n int) string {
 	c.T.Helper()
 	var bodies []string
@@ -169,7 +169,7 @@ func (c Client) Take(queue string, n int) string {
 	return strings.Join(bodies, " ")
 }
 
-// PublishRange publishes messages to a queue. Their bodies are the numbers from first to last-1.
+// PublishRange publishes messages to a queue. Their bodies are the numbers in [first, last).
 func (c Client) PublishRange(queue string, first, last int) {
 	c.T.Helper()
 	var messages []amqp091.Publishing

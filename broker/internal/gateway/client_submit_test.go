@@ -17,7 +17,7 @@ type clientUnderTest struct {
 	*Client
 	t     *testing.T
 	clock time.Time
-	sent  []uint64 // sequence numbers sent since the last expect
+	sent  []uint64 // sequence numbers sent since the last call of the method expect
 	told  []string
 }
 
@@ -35,7 +35,7 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 	return u
 }
 
-// ledBy sets the Client's leader and answers its greeting.
+// ledBy sets the Client's leader, and answers the Client's greeting (its MsgHello) as that leader.
 func (u *clientUnderTest) ledBy(name string, term uint64) {
 	u.SetLeader(name, term)
 	u.Receive(name, &Message{Kind: MsgHello, Group: u.Group, Term: term, seq: u.mu.greetings})
@@ -149,7 +149,7 @@ func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u.expect(nil) // The timeout has doubled.
 	say(reply(10))
 	if got != nil || u.mu.state == accepted {
-		t.Errorf("got messages %v in state %v, want none and not accepted", got, u.mu.state)
+		t.Errorf("got messages %v in state %v, want no messages and any state other than 'accepted'", got, u.mu.state)
 	}
 	u.expect(nil)
 	say(Message{Kind: MsgHello, seq: 2})
@@ -174,7 +174,8 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 	u.expect(nil)
 }
 
-// link is a function that acts as a Remote. It always has room, and is called with each message.
+// link is a function that acts as a Remote. It is called with each message, and always reports that
+// it has room for more.
 type link func(*Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *Message) bool { return l(m) }

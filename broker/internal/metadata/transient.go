@@ -10,7 +10,7 @@ import (
 
 // ForgetTransient deletes the non-durable exchanges and their bindings after a restart of the whole
 // cluster. It is called before clients are served. This broker announces PhaseServes only after the
-// deletion is committed, so exchanges declared from then on are kept.
+// deletion is committed, so exchanges that are declared after the announcement are kept.
 func (m *Store) ForgetTransient(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		_, err := m.Change(ctx, topology.AppendDeleteTransient(raftgroup.TakeOps()))

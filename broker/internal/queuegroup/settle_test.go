@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// settleTest is an in-memory leader, driven by hand, and a remote gateway. The test decides when
-// the gateway's messages arrive.
+// settleTest is an in-memory leader and a remote gateway. The test runs the leader's loop itself, and
+// decides when the gateway's messages arrive.
 type settleTest struct {
 	t       *testing.T
 	group   groupUnderTest
@@ -85,8 +85,9 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 	}
 }
 
-// Regression: a client requeued a message, but the client's broker was dropped. A second client got
-// the message and acked it. The late requeue then made the message ready, and a third client got it.
+// Regression: a client requeued a message, but the leader dropped that client's broker. A second
+// client got the message and acked it. The requeue then arrived late and made the message ready, and
+// a third client got it.
 func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {
@@ -112,7 +113,7 @@ func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 }
 
 // If a no-ack consumer's channel closes before a message is written, the message is delivered again.
-// It does not matter how many gateway messages arrive before the consumer's broker dies.
+// This holds no matter how many gateway messages arrive before the consumer's broker dies.
 func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {

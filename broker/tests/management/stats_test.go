@@ -75,5 +75,5 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	expect("the channel", bt.Get[[]object](t, b, "channels")[0], want)
 	expect("the exchange", bt.Get[object](t, b, "exchanges/%2f/amq.default"), map[string]float64{"publish_in": 5, "publish_out": 5})
 	bt.Must(t, c.Close())
-	expect("after the channel closed, the overview", bt.Get[object](t, b, "overview"), want)
+	expect("the overview (after the channel closed)", bt.Get[object](t, b, "overview"), want)
 }

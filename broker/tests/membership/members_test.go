@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// A broker starts with more groups than the cluster has. Running brokers open the new groups at
-// once, and a stopped broker opens them when it comes back.
+// A broker starts with a configuration that asks for more groups than the cluster has. Running
+// brokers open the new groups at once, and a stopped broker opens them when it comes back.
 func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

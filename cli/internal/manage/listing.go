@@ -14,7 +14,7 @@ import (
 // listing is a command that lists one kind of object from the HTTP API.
 type listing[T any] struct {
 	things   string // the plural noun for the objects, which is also their API path
-	perVhost bool   // --vhost narrows the list down
+	perVhost bool   // the command has the flag --vhost, which narrows the list
 	columns  []string
 	row      func(*T) []string
 	// key returns the key of an object that belongs to a client, such as a connection. A

@@ -105,9 +105,9 @@ Examples:
 func userTagsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "tags", Usage: "replace a user's tags", ArgsUsage: "NAME [TAG …]",
-		Description: `Tags say what a user sees and may do over HTTP: administrator (everything),
-monitoring (sees the cluster and all connections), management (sees its own
-connections and vhosts). AMQP clients need no tags.
+		Description: `Tags decide what a user may see and do over HTTP. An administrator may do everything.
+A user with the tag monitoring sees the cluster and all connections. A user with
+the tag management sees its own connections and vhosts. AMQP clients need no tags.
 
 Examples:
    mirrormq user tags ops administrator

@@ -50,8 +50,8 @@ func serveFlags() []cli.Flag {
 		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqps", DefaultText: "the host of --advertise-amqp, or same as --amqps"},
 		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
 		text("admin-password-file", "", "the administrator's password: the file at `PATH`"),
-		text("admin-password", "", "the administrator's `PASSWORD`; use the variable, because other users can see the command line"),
-		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless the cluster last loaded the same ones; deletes nothing"),
+		text("admin-password", "", "the administrator's `PASSWORD`; use the environment variable, because other users can see the command line"),
+		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
 		text("http", "127.0.0.1:15672", "`ADDRESS` for the management API, metrics and health; - for none"),
 		text("https", "", "`ADDRESS` for the management API, metrics and health over TLS; - for none"),
 		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
@@ -67,7 +67,7 @@ func serveFlags() []cli.Flag {
 		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
 		number("channel-max", 2047, "offer clients up to `N` channels per connection"),
-		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open AMQP connections", DefaultText: "as many as open files and memory have room for"},
+		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open AMQP connections", DefaultText: "as many as the open-file limit and the memory allow"},
 		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
 		text("log-format", "text", "`FORMAT`: text or json"),
 		text("pprof", "", "`ADDRESS` for Go's profiler, which has no password; none if not given"),
@@ -76,12 +76,12 @@ func serveFlags() []cli.Flag {
 		text("join", "", "with an empty data directory, join a running cluster through the backbone `ADDRESS` of any of its brokers: HOST:PORT,…"),
 		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this broker's address in --cluster, or 0.0.0.0:6222 with --join"},
 		text("cluster-secret-file", "", "secret shared by the brokers: the file at `PATH`; required unless the brokers use TLS or all listen on loopback"),
-		text("cluster-secret", "", "the `SECRET` itself; use the variable, because other users can see the command line"),
+		text("cluster-secret", "", "the `SECRET` itself; use the environment variable, because other users can see the command line"),
 		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this broker's host in --cluster: PEM file at `PATH`"),
 		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
 		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
-		duration("publish-timeout", 30*time.Second, "nack a publish if, for `TIME`, no leader has completed it or any earlier publish"),
+		duration("publish-timeout", 30*time.Second, "nack a publish if no leader completes it or any earlier publish within `TIME`"),
 	}
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
@@ -117,8 +117,8 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	return config, file, nil
 }
 
-// flagsConfig converts the flags to a configuration. The error lists every flag that is invalid on
-// its own.
+// flagsConfig converts the flags to a configuration. The error lists every flag whose value is
+// invalid regardless of the other flags.
 func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var errs []error
 	refuse := func(err error) { errs = append(errs, err) }

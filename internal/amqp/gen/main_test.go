@@ -18,7 +18,7 @@ func TestGeneratedMethodsAreUpToDate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Fatalf("%s is not what the generator makes: run go generate in internal/amqp", output)
+		t.Fatalf("%s differs from the generator's output: run go generate in internal/amqp", output)
 	}
 }
 

@@ -1,12 +1,12 @@
 // Package crashtest kills a real broker process with SIGKILL at random moments while publishers and
-// consumers run. Between rounds it damages the log's unsynced tail, as a power failure may, and
-// restarts the broker on the same data directory. It checks these guarantees:
+// consumers run. Between rounds, the test damages the log's unsynced tail, as a power failure may,
+// and restarts the broker on the same data directory. The test checks these guarantees:
 //
 //   - every confirmed message is delivered at least once;
-//   - a message whose ack is known to be synced never comes back. To learn that
-//     an ack is synced, a client follows it with a publish on the same connection
-//     and into the same group, and waits for the confirm;
+//   - a message whose ack is known to be synced is never delivered again. To learn
+//     that an ack is synced, a client then publishes on the same connection and into
+//     the same group, and waits for the confirm;
 //   - each consumer receives each publisher's messages in order.
 //
-// It has only tests: `go test ./internal/systemtest/crashtest -rounds 100`.
+// The package has only tests: `go test ./internal/systemtest/crashtest -rounds 100`.
 package crashtest

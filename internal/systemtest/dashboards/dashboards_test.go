@@ -118,7 +118,7 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 		for _, n := range nodes {
 			var groups []httpapi.Group
 			if json.Unmarshal(n["groups"], &groups) != nil || len(groups) == 0 {
-				continue // This node is another broker.
+				continue // This entry describes another broker.
 			}
 			for _, key := range []string{"mem_limit", "mem_used", "disk_free", "disk_free_limit", "fd_total", "fd_used", "sockets_total", "uptime"} {
 				var value float64
@@ -135,10 +135,10 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 	return want
 }
 
-// The map "loose" holds the relative tolerance of each gauge that drifts without any load.
+// loose holds the relative tolerance of each gauge that drifts even without load.
 var loose = map[string]float64{"mem_used": 0.5, "disk_free": 0.05, "fd_used": 0.2, "uptime": 0.3, "entries": 0.05}
 
-// check runs a dashboard's query for each metric in the file "metrics". If the argument "counters" is
+// check runs a dashboard's query for each metric in the file "metrics". If the boolean argument is
 // true, it checks only the counters, and otherwise only the other metrics.
 func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want map[string]float64) {
 	text, err := os.ReadFile("metrics")

@@ -227,7 +227,7 @@ func raiseAlarm(ctx context.Context, b *broker) error {
 	}
 	var filling sync.WaitGroup
 	defer filling.Wait()
-	defer socket.Close() // Not connection.Close, which would wait for a publish that the broker doesn't read.
+	defer socket.Close() // connection.Close would wait for a publish that the broker doesn't read.
 	channel, err := connection.Channel()
 	if err != nil {
 		return err
@@ -253,7 +253,7 @@ func hasReady(channel *amqp.Channel, queue string, n int) (bool, error) {
 	return q.Messages == n, err
 }
 
-// await polls until the function "ask" returns true, for at most maxGap.
+// await polls until the given function returns true, for at most maxGap.
 func await(ctx context.Context, ask func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < maxGap; {
 		if ok, err := ask(); ok || err != nil {

@@ -32,7 +32,7 @@ var (
 	keep     = flag.String("keep", "", "keep the brokers' data and output below this directory")
 )
 
-// built is the directory of the binary that was built, if any.
+// built holds the directory of the binary, if the tests had to build one.
 var built string
 
 // program is the broker's binary, built once.
