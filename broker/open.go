@@ -58,7 +58,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
 	c.Transport, c.Feeder = b.cluster.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
 	// The topology group sends appends and commit indexes without delay, because each topology change
-	// waits until all brokers have applied it.
+	// waits until all brokers have applied the change.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
 	var node *replicate.Node
 	c.OnRecent = func() { expireRecent(l, node) }

@@ -92,7 +92,7 @@ func TestReplacementGetsLostDataFromPeers(t *testing.T) {
 	c.replace(started)
 	c.Transfer(bt.FirstGroup, c.away)
 	c.votes()
-	c.Stop(c.away) // Its new identity survives a restart.
+	c.Stop(c.away) // The mirror's new identity must survive a restart.
 	c.Start(c.away)
 	c.votes()
 	c.serve()

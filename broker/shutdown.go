@@ -66,8 +66,8 @@ func (b *Broker) stop(ctx context.Context) error {
 // stopReason is the text of the connection.close that clients receive.
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
-// stopOrderly transfers leadership, closes the connections, and waits until their submissions are
-// committed. The last argument says whether the broker was serving clients.
+// stopOrderly transfers leadership, closes the connections, and waits until the connections'
+// submissions are committed. The last argument says whether the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)
@@ -102,7 +102,7 @@ func (b *Broker) stopFailed(ctx context.Context) {
 	}
 }
 
-// stopLoops ends the groups' loops, and writes a last checkpoint of each unless the log
+// stopLoops ends the groups' loops, and writes a final checkpoint for each group unless the log
 // has failed.
 func (b *Broker) stopLoops() (errs []error) {
 	for l, checkpoints := range b.loops {

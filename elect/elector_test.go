@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// lone is a single elector. The test simulates its peers.
+// lone wraps a single elector, whose peers the test simulates.
 type lone struct {
 	t   *testing.T
 	now time.Time
@@ -17,8 +17,8 @@ type lone struct {
 	local LocalState
 }
 
-// newLone returns the elector of mirror b2 in a group of three brokers. Its last entry has term 1 and
-// index 100. b1 leads term 1.
+// newLone returns the elector of mirror b2 in a group of three brokers. The mirror's last entry has
+// term 1 and index 100. Broker b1 is the leader in term 1.
 func newLone(t *testing.T) *lone {
 	t.Helper()
 	e, err := New(Config{Group: 7, Self: "b2", Voters: []string{"b1", "b2", "b3"}, Jitter: func() float64 { return 0 }, BalanceLimiter: new(BalanceLimiter)}, start)
@@ -91,7 +91,7 @@ func TestMirrorJoinsRoundBeforeLeaderTimeout(t *testing.T) {
 func TestMirrorsCampaignInRankOrder(t *testing.T) {
 	cases := []struct {
 		what  string
-		index uint64 // b3's last index; b2 is at 100
+		index uint64 // b3's last index; b2's last index is 100
 		after time.Duration
 		want  []ActionKind
 	}{
@@ -151,7 +151,7 @@ func TestACandidateWaitsForItsVotesUnlessTheyAreSplit(t *testing.T) {
 			again = again || slices.Contains(kinds, Campaign)
 		}
 		if again != split {
-			t.Errorf("with split = %t, campaigned again = %t; want a new campaign if and only if the vote is split", split, again)
+			t.Errorf("the vote was split: %t; the candidate campaigned again: %t; want a new campaign if and only if the vote is split", split, again)
 		}
 	}
 }
@@ -186,7 +186,7 @@ func TestBeatInFlightAtRouteLossIsIgnored(t *testing.T) {
 	l.take()
 	l.Beat(l.now.Add(10*millisecond), "b1", Beat{Group: 7, Term: 1})
 	if l.Status().Round == 0 {
-		t.Error("a stale beat ended the round")
+		t.Error("a stale heartbeat ended the election round")
 	}
 	l.pass(60 * millisecond)
 	l.Beat(l.now, "b1", Beat{Group: 7, Term: 1})
@@ -225,7 +225,7 @@ func TestBeatsWithWrongTermOrSenderAreIgnored(t *testing.T) {
 		l.Beat(l.now, "b9", Beat{Group: 7, Term: 9}) // not a member
 	}
 	if l.Status().Round == 0 {
-		t.Error("no round is open, want the invalid beats ignored")
+		t.Error("no election round is open, want one because the invalid heartbeats must be ignored")
 	}
 }
 
@@ -266,8 +266,8 @@ func (l *lone) led() {
 	l.take()
 }
 
-// lead ticks the elector as the leader for at most the duration d. It returns how long it took until
-// the elector transferred leadership.
+// lead ticks the elector in the role of leader until it transfers leadership, for at most the duration
+// d. It returns the elapsed time, and whether there was a transfer.
 func (l *lone) lead(d time.Duration) (at time.Duration, transferred bool) {
 	began := l.now
 	for l.now.Sub(began) < d {
@@ -396,7 +396,7 @@ func TestMirrorRecordsPromotionWithOrWithoutLeaderReport(t *testing.T) {
 			}
 		}
 		if len(promotions) != 1 || promotions[0].From != "b1" || promotions[0].To != "b3" || promotions[0].Clean == told || promotions[0].Reason != Gone {
-			t.Errorf("with report received = %t, the promotions are %+v; want one promotion from b1 to b3 with reason Gone, which is unclean only if the report was received", told, promotions)
+			t.Errorf("the leader's report was received: %t; the promotions are %+v, want one promotion from b1 to b3 with reason Gone, which is unclean only if the report was received", told, promotions)
 		}
 	}
 }
@@ -450,8 +450,8 @@ func BenchmarkTickOfAMirror(b *testing.B) {
 	}
 }
 
-// Regression test: if the round was renumbered after the campaign, the winner reported only the
-// positions that it had received after the renumbering, and called the promotion clean.
+// Regression test: if the election round got a new number after the campaign, the winner reported only
+// the log positions that it had received since then, and marked the promotion as clean.
 func TestPromotionReportsPositionsFromCampaignTime(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")

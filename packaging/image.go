@@ -22,8 +22,8 @@ import (
 // volumes are compatible.
 const user = 65532
 
-// imageName is a full reference, with a host. Clients would not find a short name: containerd stores
-// the name unchanged, but its clients look up short names under docker.io.
+// imageName is a full image reference, with a host. An image with a short name would not be found:
+// containerd stores the name unchanged, but its clients look up short names under docker.io.
 const imageName = "localhost/mirrormq"
 
 // The broker listens on all of the container's interfaces. The container's network controls access.

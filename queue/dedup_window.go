@@ -13,10 +13,10 @@ const maxSequence = 1<<63 - 1
 // bitmap that starts at the oldest missing sequence. So it takes almost no memory if sequences
 // arrive in order, and at most 1 KiB.
 //
-// The last word holds the bit of the highest sequence. A sequence that lies before words[0] was
-// enqueued if and only if it is at least w.first.
+// The last word of the bitmap holds the bit of the highest sequence. A sequence that lies before the
+// bitmap's first word was enqueued if and only if it is at least dedupWindow.first.
 type dedupWindow struct {
-	highest, first uint64 // 0 while the window is empty
+	highest, first uint64 // the highest and the lowest sequence recorded; 0 while the window is empty
 	words          []uint64
 }
 

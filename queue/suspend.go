@@ -23,8 +23,9 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 	}
 }
 
-// Pause stops deliveries to a consumer until a matching Unpause; calls nest. It is used while the
-// consumer waits for requeued messages that it must get first. Unknown consumers are ignored.
+// Pause stops deliveries to a consumer until a matching call of Unpause. Calls may be nested. Pause is
+// used while the consumer waits for requeued messages that it must get first. Unknown consumers are
+// ignored.
 func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
@@ -51,18 +52,18 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	return c != nil
 }
 
-// Resume ends Suspend for channels whose gateway has reconnected, and resends lost deliveries.
+// Resume lifts the suspension of channels whose gateway has reconnected, and resends lost deliveries.
 //
 // The first callback reports whether a channel received a message. Pass nil if no delivery was lost.
 //
 // The second callback is called for each lost delivery, in queue order. It must not call the
 // dispatcher.
 //
-// Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These
-// messages are now in the state "requeuing", and the caller proposes a Requeue for them.
+// Resume returns the lost deliveries of consumers that have detached in the meantime, sorted by queue.
+// These messages are now in the state "requeuing", and the caller must propose a Requeue op for them.
 //
-// Lost Get responses are not resent: the channel's next Gets return them. Resume ignores no-ack
-// deliveries: the caller tracks them and calls Resend.
+// Lost answers to Get are not resent: the channel's next calls of Get return those messages. Resume
+// ignores no-ack deliveries: the caller must track them and call Dispatcher.Resend.
 //
 // Resume costs O(unacked messages) for each queue from which the channels hold a message.
 func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []Change) {
@@ -128,8 +129,8 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 	return requeued
 }
 
-// Resend rebuilds a no-ack delivery that was lost in transit. ok is false if the message or the
-// consumer is gone.
+// Resend rebuilds a no-ack delivery that was lost in transit. The second result is false if the
+// message or the consumer is gone.
 func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery Delivery, ok bool) {
 	c := d.consumers[id]
 	if c == nil {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Document holds the results of one compare command, and the context needed to judge and repeat it.
+// Document holds the results of one run of the command "compare", and the context needed to judge and
+// repeat that run.
 type Document struct {
 	When time.Time
 	// Commit is the measured program's commit, or "" if unknown.

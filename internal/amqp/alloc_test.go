@@ -88,7 +88,7 @@ func TestReceivingAllocatesNothing(t *testing.T) {
 		receive(t, reader) // grows the buffer to its final size
 	}
 	if n := testing.AllocsPerRun(1000, func() { receive(t, reader) }); n != 0 {
-		t.Errorf("%v allocations, want none", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestReceivingFromASocketAllocatesNothing(t *testing.T) {
 		}
 		receive(t, reader)
 	}); n != 0 {
-		t.Errorf("%v allocations, want none", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }
 
@@ -121,6 +121,6 @@ func TestDeliveringAllocatesNothing(t *testing.T) {
 		out = AppendNack(out, 1, 8, true)
 		out = AppendHeartbeat(out)
 	}); n != 0 {
-		t.Errorf("%v allocations, want none", n)
+		t.Errorf("got %v allocations, want none", n)
 	}
 }

@@ -178,7 +178,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	took := b1.last("down", "b3").at.Sub(killed)
 	t.Logf("the peer was reported down after %v", took)
 	if took > 500*time.Millisecond {
-		t.Errorf("the peer was down after %v, want at most 500ms", took)
+		t.Errorf("the peer was reported down after %v, want at most 500ms", took)
 	}
 	b1.awaitCount(t, "broken", "b3", 1)
 	if err := b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("without b3")); !errors.Is(err, ErrDown) {

@@ -7,16 +7,16 @@ import (
 )
 
 // frame is one encoded data frame, shared by all links that send it. Its buffer returns to the pool
-// when the last link has written the frame. Invariant: its bytes do not change once it is in a queue.
+// when the last link has written the frame. Invariant: the bytes of a queued frame do not change.
 type frame struct {
 	buffer  []byte // room for NATS's PUB line and a header, then the payload, then room for lineEnd
-	bytes   []byte // the part of buffer that is sent
+	bytes   []byte // the part of the buffer that is sent
 	payload int    // bytes after the header
 	refs    atomic.Int32
 }
 
 // setHeader puts the header in front of the payload. REQUIRES: the header fits into the space that
-// gather reserved.
+// was reserved by the function gather.
 func (f *frame) setHeader(header []byte) {
 	start := len(f.buffer) - f.payload - len(header)
 	copy(f.buffer[start:], header)
@@ -24,8 +24,8 @@ func (f *frame) setHeader(header []byte) {
 }
 
 const (
-	// publishRoom is the space reserved for the PUB line in front of a frame's header. lineEnd
-	// follows the payload.
+	// publishRoom is the space reserved in front of a frame's header for the NATS protocol's PUB line.
+	// The constant lineEnd is written after the payload.
 	publishRoom = 256
 	lineEnd     = "\r\n"
 )

@@ -19,7 +19,7 @@ type Head struct {
 	// Vhost and Queue are set if the backup covers only one vhost or queue.
 	Vhost *string `json:"vhost,omitempty"`
 	Queue *string `json:"queue,omitempty"`
-	// Messages is the total number of messages, and Bytes the size of their contents. A message
+	// Messages is the total number of messages, and Head.Bytes is the size of their contents. A message
 	// counts once for each queue that holds it.
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
@@ -27,7 +27,8 @@ type Head struct {
 	LeftOut int `json:"left_out,omitempty"`
 }
 
-// Writer writes a backup. Call NewWriter, then Messages any number of times, then End or Break.
+// Writer writes a backup. Call NewWriter, then the method Messages any number of times, and finally
+// either End or Break.
 type Writer struct {
 	sections sectionWriter
 	counts   counts

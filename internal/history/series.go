@@ -13,7 +13,7 @@ type Series struct {
 	changed      int64 // the tick of the last change
 }
 
-// NewSeries returns a series whose first row is at the given tick. The long part starts at that
+// NewSeries returns a series whose first row is at the given tick. The long-term rows start at that
 // tick, rounded down to a multiple of Span.Every.
 func NewSeries(s Span, since int64, row []uint64) *Series {
 	n := &Series{changed: since}
@@ -47,9 +47,9 @@ func (s *Series) Changed() int64 { return s.changed }
 // Size returns the approximate memory use of the series, in bytes.
 func (s *Series) Size() int { return s.recent.size() + s.long.size() }
 
-// Each calls fn for each stored row, starting at the first of the two given ticks; the second is the
-// current tick. Rows of the long part are Span.Every ticks apart, so the first row may lie just
-// before the starting tick. fn must not keep the row.
+// Each calls fn for each stored row. The two tick arguments are the tick to start at and the current
+// tick. Long-term rows are Span.Every ticks apart, so the first row may lie just before the starting
+// tick. fn must not keep the row.
 func (s *Series) Each(span Span, from, now int64, fn func(tick int64, row []uint64)) {
 	recent := now - span.Recent + 1
 	if from < recent {

@@ -22,7 +22,7 @@ func TestASeriesReturnsTheAddedRows(t *testing.T) {
 			if random.IntN(50) == 0 {
 				missing = random.Int64N(100)
 			}
-			for range missing { // The broker was paused.
+			for range missing { // Simulate ticks that the broker missed while it was paused.
 				now++
 				rows[now] = slices.Clone(row)
 			}

@@ -18,8 +18,8 @@ type ControlGroup struct {
 }
 
 // NewControlGroup makes a group with one controller, such as "cpu" or "memory", and removes the group
-// when the test ends. It needs root. The test must end the group's processes in a Cleanup function.
-// It must register that function after this call, so that the function runs before the removal.
+// when the test ends. This needs root. The test must end the group's processes in a Cleanup function,
+// and must register that function after this call, so that it runs before the removal.
 func NewControlGroup(t testing.TB, controller string) (ControlGroup, error) {
 	parent := ControlGroup{Dir: "/sys/fs/cgroup", Version: 2}
 	unified := parent.Set("cgroup.subtree_control", "+"+controller)

@@ -13,8 +13,8 @@ func (o noteDefinitions) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendNoteDefinitions appends an op that records the hash of a definitions file. The preceding ops
-// apply that file. The op needs format level 1.
+// AppendNoteDefinitions appends an op that records the hash of a definitions file. This op follows the
+// ops that apply the file. It needs format level 1.
 func AppendNoteDefinitions(dst []byte, hash string) []byte {
 	return varint.AppendBytes(append(dst, byte(opNoteDefinitions)), hash)
 }

@@ -9,8 +9,8 @@ import (
 type Code uint8
 
 const (
-	// OK: the op was applied. Deleting something that does not exist gives Missing instead, although
-	// the AMQP client gets a success reply (docs/compatibility.md 2).
+	// OK: the op was applied. Deleting something that does not exist gives the code Missing instead,
+	// although the AMQP client gets a success reply (docs/compatibility.md, behaviour 2).
 	OK Code = iota
 	// Exists: the declared name is taken, and nothing changed. The result's Queue or Exchange is the
 	// existing object. CheckQueueEquivalent and CheckExchangeEquivalent decide whether the client
@@ -53,14 +53,14 @@ type OpResult struct {
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
 	// Other brokers receive only Code and Name.
 	Name string
-	// Queue is the queue that a declare created or found, or that a delete removed. Exchange is the
-	// same for an exchange.
+	// Queue is the queue that a declare created or found, or that a delete removed. The next field is
+	// the same for an exchange.
 	Queue    *Queue
 	Exchange *Exchange
 }
 
-// Refusal returns the error for a client in vhost, or nil. For the code Exists it returns nil; the
-// caller must then use a Check…Equivalent function to decide whether the client gets an error.
+// Refusal returns the error for a client in the given vhost, or nil. For the code Exists it returns
+// nil; the caller must then use a Check…Equivalent function to decide whether the client gets an error.
 func (r OpResult) Refusal(vhost string) *amqp.Error {
 	switch r.Code {
 	case OK, Exists, Missing:
@@ -92,7 +92,7 @@ type Result struct {
 	Ops       []OpResult
 }
 
-// Effects collects the results of Apply. It may be reused: Reset keeps the capacity.
+// Effects collects the results of State.Apply. It may be reused: Effects.Reset keeps the slices' capacity.
 type Effects struct {
 	// Results holds one result per submission of the batch, in order.
 	Results []Result

@@ -49,8 +49,8 @@ type exchange struct {
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// The next two fields hold the current policies and the effective alternate exchange. That exchange
-	// is Exchange.Alternate if it is set; otherwise it comes from a policy.
+	// The next two fields hold the current policies and the effective alternate exchange. The latter is
+	// the value of Exchange.Alternate if that field is set; otherwise it comes from a policy.
 	policies  *Applied
 	alternate string
 
@@ -64,8 +64,8 @@ func newExchange(e Exchange) *exchange {
 	return &exchange{Exchange: e, kind: kindOf(e.Kind), alternate: e.Alternate}
 }
 
-// predeclared returns the exchanges that every vhost has (docs/compatibility.md 9). The first is
-// the default exchange. It has no bindings, because Route handles it directly.
+// predeclared returns the exchanges that every vhost has (docs/compatibility.md, behaviour 9). The
+// first is the default exchange, which has no bindings because State.Route handles it directly.
 func predeclared(vhost string) []Exchange {
 	list := []Exchange{
 		{Name: "", Kind: "direct"},

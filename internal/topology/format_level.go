@@ -14,7 +14,7 @@ import (
 // read the next level. It never falls. This lets brokers of consecutive releases work together.
 //
 // When you add a format, raise FormatLevel (once per release). Write the format only from that
-// level on, but read it at every level.
+// level on, but read it at every level. The levels and the formats that they add are:
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:
@@ -35,7 +35,7 @@ import (
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
-//	    Member.Announced: each broker writes its own address into the members
+//	    Member.Announced: each broker writes its own address into the member list
 const FormatLevel = 2
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
@@ -43,8 +43,8 @@ func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
 type raiseFormatLevel struct{ level uint64 }
 
-// parseFormatLevel refuses a level above FormatLevel. Such a level comes from a newer release, and
-// this release might apply the entries of that release incorrectly.
+// parseFormatLevel refuses a level above FormatLevel. Such a level comes from a newer release, whose
+// entries this release might apply incorrectly.
 func parseFormatLevel(r *varint.Reader) op {
 	level := r.Uvarint()
 	if level > FormatLevel {

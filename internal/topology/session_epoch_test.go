@@ -25,7 +25,7 @@ func TestASessionEpochOnlyRises(t *testing.T) {
 		d.do(step.ops)
 		d.restart()
 		if after := d.state.SessionEpoch("u"); after < before || after > before != step.rises {
-			t.Errorf("%s: the epoch went from %d to %d, want rises = %v", step.name, before, after, step.rises)
+			t.Errorf("%s: the epoch went from %d to %d (a rise is expected: %v; a fall is never allowed)", step.name, before, after, step.rises)
 		}
 	}
 	if backup, _ := d.state.Extract(Selection{}); backup.SessionEpoch("u") != 0 {

@@ -66,7 +66,7 @@ func ask(t *testing.T, method, url string, body io.Reader) *http.Response {
 func TestBackupStreamCompletesOrReportsFailure(t *testing.T) {
 	_, address := started(t, newFake())
 	if code, text := fetch(t, address, "/api/backup?vhost=v&queue=q"); code != 200 || text != manyBytes+"vq" {
-		t.Errorf("backup: %d, %d bytes, want 200 and the whole backup", code, len(text))
+		t.Errorf("backup: got status %d and %d bytes, want 200 and the whole backup", code, len(text))
 	}
 	if code, text := fetch(t, address, "/api/backup?vhost=none"); code != 404 || !strings.Contains(text, "there is no vhost") {
 		t.Errorf("unknown vhost: %d %s, want 404 with the reason", code, text)
@@ -93,7 +93,7 @@ func TestRestoreCanBeRefusedDuringUpload(t *testing.T) {
 		return answer.StatusCode, string(text)
 	}
 	if code, text := post("vhost=v&append=true"); code != 200 || !strings.Contains(text, `"queues":3`) || f.restored != fmt.Sprint(2*len(manyBytes), "v", "", true, "guest") {
-		t.Errorf("restore: %d %s, and the source got %s; want 200, 3 queues, and that the source gets all bytes and options", code, text, f.restored)
+		t.Errorf("restore: got status %d and body %s, and the source got %s; want 200, 3 queues, and all bytes and options at the source", code, text, f.restored)
 	}
 	for range 20 {
 		if code, text := post("vhost=full"); code != 409 || !strings.Contains(text, "it has messages") {

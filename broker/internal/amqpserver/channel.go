@@ -12,15 +12,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The states of a channel, in the order it passes through them. A channel is closing only if the
-// broker has closed it and waits for the client's close-ok.
+// The states of a channel, in the order it passes through them. The state channelClosing is used only
+// if the broker has closed the channel and is waiting for the client's close-ok.
 const (
 	channelOpen uint32 = iota
 	channelClosing
 	channelClosed
 )
 
-// channelMode is how a channel treats publishes. It is chosen once.
+// channelMode says how a channel treats publishes. The mode is chosen only once.
 type channelMode = uint32
 
 const (
@@ -44,7 +44,7 @@ type channel struct {
 	tx        *transaction
 	lastQueue string    // the last declared queue, which an empty name stands for
 	replies   *consumer // the last consumer of direct replies
-	// withoutAcks is set once the channel has used basic.get or basic.consume with no-ack.
+	// withoutAcks is set once the channel has used no-ack in a basic.get or a basic.consume.
 	withoutAcks bool
 
 	prefetch       atomic.Uint32 // for consumers created from now on
@@ -150,7 +150,7 @@ func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
 
 // fail closes the channel because of an error, and sends channel.close. The reader then discards
 // the channel's frames until the client sends close-ok. Only the goroutine that owns the channel
-// may call fail.
+// may call this method.
 func (ch *channel) fail(e *amqp.Error) {
 	o := &ch.conn.outbox
 	o.mu.Lock()
@@ -167,7 +167,7 @@ func (ch *channel) fail(e *amqp.Error) {
 }
 
 // release detaches the channel's consumers and requeues its unacked messages. When all groups have
-// finished that work, done is called, perhaps on a group's goroutine. A partly received publish is
+// finished that work, the callback runs, perhaps on a group's goroutine. A partly received publish is
 // kept.
 func (ch *channel) release(done func()) {
 	o := &ch.conn.outbox

@@ -23,8 +23,8 @@ const (
 	// maxConsumers bounds the consumers of one connection. Each consumer costs a few KiB on this
 	// broker and at its queue's leader.
 	maxConsumers = 1 << 16
-	// maxShownArguments is the largest encoded size at which all arguments of basic.consume are
-	// kept. They are kept only for display: the broker itself uses only x-priority.
+	// maxShownArguments limits the encoded size of the arguments of basic.consume. Up to this size, all
+	// arguments are kept. They are kept only for display: the broker itself uses only x-priority.
 	maxShownArguments = 1 << 10
 )
 
@@ -40,14 +40,14 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// consumer.get marks a basic.get. consumer.written is an optional callback that runs after get-ok
+	// The first field is true for a basic.get. The second is an optional callback that runs after get-ok
 	// is written to the socket.
 	get     bool
 	written func()
 
-	maxUnwritten int // limit on deliveries that wait for the socket; set by attach
+	maxUnwritten int // limit on deliveries that wait for the socket; set by consumer.attach
 
-	// Owned by the writer.
+	// Owned by the connection's writer goroutine.
 	uncredited int           // deliveries written since the writer last gave credit to the group
 	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
 	stale      int           // deliveries that the writer holds back (see stale.go)

@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// maxRoutes bounds a connection's route cache. Each route and each of its queues counts as one.
+// maxRoutes bounds a connection's route cache. It limits the number of routes plus the number of
+// their queues.
 const maxRoutes = 8192
 
 // fewRoutes is how many routes a connection may cache even if all caches together are over their
@@ -17,14 +18,14 @@ const maxRoutes = 8192
 const fewRoutes, routeBytes = 64, 400
 
 // route lists the destination queues for one exchange and routing key. It is valid for one
-// version of the topology. Owned by the reader.
+// version of the topology. Owned by the connection's reader goroutine.
 type route struct {
 	exchange, key []byte
 	relocations   uint64 // value of Metadata.Relocations before the route was computed or last checked
 	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
-	// byHeaders says that the route depends on each message's headers. If it is set, the field
-	// "targets" is unused.
+	// byHeaders says that the route depends on each message's headers. In that case the route has no
+	// list of targets.
 	byHeaders bool
 	fanout    uint64          // number of queues
 	counts    *exchangeCounts // nil if the exchange isn't counted
@@ -45,8 +46,8 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required returns the ack quorum for a publish to t. The argument is the minimum quorum that the
-// publish's headers ask for.
+// required returns the ack quorum for a publish to t. The argument is the minimum quorum that is
+// requested in the headers of the publish.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {
 		return t.quorum
@@ -140,8 +141,8 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 	}
 }
 
-// make computes the route for key and any further keys. If routing needs the message's headers and
-// the argument "headers" is nil, make returns a route with byHeaders set.
+// make computes the route for one or more routing keys. If routing needs the message's headers but the
+// function that returns them is nil, the resulting route has byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
 	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Relocations()}

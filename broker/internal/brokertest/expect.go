@@ -19,8 +19,8 @@ const Timeout = 10 * time.Second
 // longTimeout is how long a test waits for something that may take several elections.
 const longTimeout = 5 * Timeout
 
-// BrokenPromise is the prefix of every failure message about a lost, duplicated or reordered
-// message. CI never retries a test that prints it.
+// BrokenPromise is the prefix of every test failure that reports a lost, duplicated or reordered
+// message. CI never retries a test that prints this prefix.
 const BrokenPromise = "BROKEN PROMISE: "
 
 // Run runs a package's tests and returns the exit code. The run fails if the tests leak a goroutine.

@@ -19,9 +19,9 @@ import (
 type deadLetters struct {
 	job    *Job
 	groups []groupOps
-	// settleAtOnce lists the messages whose dead letters all stay in the source group; one entry
-	// enqueues the dead letters and settles the messages. settleAfter lists the other messages, which
-	// are settled once all dead letters are committed.
+	// settleAtOnce lists the messages whose dead letters all stay in the source group. A single log
+	// entry both enqueues those dead letters and settles the messages. settleAfter lists the other
+	// messages, which are settled once all dead letters are committed.
 	settleAtOnce, settleAfter []entry.Range
 	size                      int // approximate bytes of all ops
 }
@@ -47,9 +47,9 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	return &d.groups[len(d.groups)-1]
 }
 
-// add adds the dead letters of one message to d. It adds nothing and returns a blocker if a group's
-// window is full, a target queue is about to be relocated, or the local topology may lack the target
-// queues.
+// add adds the dead letters of one message to d. It adds nothing and returns the reason to wait in
+// three cases: a group's window (its allowance of uncommitted ops) is full, a target queue is about
+// to be relocated, or the local topology may lack the target queues.
 func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
@@ -80,9 +80,10 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if j.Reason != Rejected {
 		queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) })
 	}
-	// Like a publish, a dead letter that has a route is routed by the local topology. A broker that is
-	// cut off from the topology's leader may therefore miss a newer binding. This is accepted, because
-	// refreshing for every message would stop all dead-lettering while the topology has no leader.
+	// If the local topology has a route for a dead letter, that route is used, as for a publish. A
+	// broker that is cut off from the topology's leader may therefore miss a newer binding. This is
+	// accepted, because refreshing the topology for every message would stop all dead-lettering while
+	// the topology has no leader.
 	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}

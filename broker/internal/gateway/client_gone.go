@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// GiveUp is called when the group's only copy was lost with its broker, and the group's queues are
-// unregistered. Pending requests complete as if the queues were deleted. New requests complete in the
-// same way until a broker with the same name is reachable again.
+// GiveUp is called after the group's only copy was lost with its broker, and the group's queues were
+// removed from the registry. Pending requests complete as if the queues were deleted. New requests
+// complete in the same way until a broker with the lost broker's name is reachable again.
 func (c *Client) GiveUp() {
 	c.mu.Lock()
 	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If the Client is connected, the lost broker is back.
@@ -20,7 +20,7 @@ func (c *Client) GiveUp() {
 	c.endGone()
 }
 
-// IsGone reports whether GiveUp is in effect for the group.
+// IsGone reports whether the group is currently given up: see Client.GiveUp.
 func (c *Client) IsGone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

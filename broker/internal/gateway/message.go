@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Kind says what a Message is about. The constructor of each kind documents it.
+// Kind says what a Message is about. Each kind is documented at its constructor.
 type Kind uint8
 
 const (
@@ -97,11 +97,12 @@ type Message struct {
 
 	// epoch is the value of Config.Pause.Epoch when the Client received the message. It is not encoded.
 	epoch uint32
-	// local is the sender, if that is the Client on the leader's own broker. It is not encoded.
+	// local points to the sending Client if that Client runs on the leader's own broker. The field is
+	// not encoded.
 	local *Client
 }
 
-// The byte before an encoded message selects its receiver.
+// An encoded message is preceded by one of these bytes, which selects the receiver.
 const (
 	ToLeader  = 'L'
 	ToGateway = 'G' // the Client, or the code that handles cluster messages
@@ -193,7 +194,7 @@ func ParseMessage(b []byte) (*Message, error) {
 		return nil, fmt.Errorf("%w: %d bytes", ErrMalformed, len(b))
 	}
 	if b[0] != protocolVersion {
-		return nil, fmt.Errorf("%w: version %d of the protocol, this broker speaks %d: the two brokers can't be in the same cluster", ErrMalformed, b[0], protocolVersion)
+		return nil, fmt.Errorf("%w: it has protocol version %d, but this broker speaks %d: the two brokers can't be in the same cluster", ErrMalformed, b[0], protocolVersion)
 	}
 	m := &Message{Kind: Kind(b[1])}
 	if m.Kind == 0 || m.Kind >= msgEnd {
@@ -231,7 +232,7 @@ func ParseMessage(b []byte) (*Message, error) {
 		m.Bodies = append(m.Bodies, r.Bytes())
 	}
 	if r.Failed() || r.Len() > 0 || len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries) {
-		return nil, fmt.Errorf("%w: kind %d of %d bytes", ErrMalformed, m.Kind, len(b))
+		return nil, fmt.Errorf("%w: kind %d, size %d bytes", ErrMalformed, m.Kind, len(b))
 	}
 	return m, nil
 }

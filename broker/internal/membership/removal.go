@@ -19,9 +19,9 @@ import (
 const removalInterval = 3 * time.Second
 
 // WatchRemoval stops this broker if it was removed from its cluster while it was away. The first
-// check runs immediately, because a majority of an abandoned cluster could come back together and
-// serve clients again. The function argument passes a request to Member.Answer on another broker, and
-// returns nil if no broker replies.
+// check runs immediately, because otherwise removed brokers that restart together could form a
+// majority of their old cluster and serve clients again. The callback passes a request to
+// Member.Answer on another broker, and returns nil if no broker replies.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
 	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
@@ -54,7 +54,7 @@ func (m *Member) askOthers(request []byte) []byte {
 	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // This broker's own address is in use.
 	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
 	defer cancel()
-	reply, _ := backbone.Ask(ctx, config, others, request) // WatchRemoval asks again.
+	reply, _ := backbone.Ask(ctx, config, others, request) // After an error, WatchRemoval asks again.
 	return reply
 }
 
@@ -78,11 +78,11 @@ func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	return answer, err
 }
 
-// end stops this broker with the fatal error cluster.ErrRemoved. It persists the new members, so that
-// the broker knows about the removal at its next start.
+// end stops this broker with the fatal error cluster.ErrRemoved. It persists the new member list, so
+// that the broker knows about the removal at its next start.
 func (m *Member) end(members *topology.Members) {
 	another := members != nil && slices.ContainsFunc(members.Brokers, func(o topology.Member) bool { return o.Name == m.name && o.State != topology.Removed })
-	if members != nil && !another { // If a new broker has reused the name, this broker would mistake itself for that one at its next start.
+	if members != nil && !another { // If a new broker has reused the name, don't store the list: at its next start, this broker would mistake itself for the new one.
 		if err := m.KeepMembers(members); err != nil {
 			m.Logger.Warn("can't record that this broker was removed", "err", err) // At its next start the broker asks the others.
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Entries releases the topology's log entries. The state never refers back to an applied entry, and
-// a restart replays only the entries above the checkpoint.
+// Entries is the interface for releasing the topology's log entries. The state never refers back to an
+// applied entry, and a restart replays only the entries above the checkpoint.
 type Entries interface {
 	// Release releases entries. They stay readable until a checkpoint covers them.
 	Release(g entry.GroupID, indexes ...uint64)
@@ -32,35 +32,35 @@ type replica struct {
 	store  *Store
 	loop   *raftgroup.Loop
 	server *gateway.Server
-	// node and entries are nil in tests without a log.
+	// The raft node and the log entries are nil in tests without a log.
 	node        *replicate.Node
 	checkpoints *raftgroup.Checkpointer
 	entries     Entries
-	// toRelease lists the entries applied in this round. trimmed is true once the entries written
-	// before this process started have been released.
+	// toRelease lists the entries applied in this round. The flag below it is true once the entries that
+	// were written before this process started have been released.
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the value last passed to OnMembers. The field aligned holds the time of the latest
+	// The first field is the member list last passed to OnMembers. The second is the time of the latest
 	// check by alignMembers.
 	members *topology.Members
 	aligned time.Time
-	// proposing is true while a submission made by replica.propose is in flight.
+	// replica.proposing is true while a submission made by replica.propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
-	// started is true once clients may be served: see Store.ForgetTransient.
+	// replica.started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
-	// announced is the applied index last announced to the other brokers.
+	// replica.announced is the applied index that was last sent to the other brokers.
 	announced uint64
 
 	mu struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	// The condition variable applied is broadcast after every entry. It uses mu's write lock.
+	// This condition variable is broadcast after every applied entry. It uses mu's write lock.
 	applied sync.Cond
 }
 
@@ -84,8 +84,8 @@ func (m *Store) Join(node *replicate.Node, checkpoints *raftgroup.Checkpointer, 
 	checkpoints.SetState(r)
 }
 
-// Loop returns the loop that owns the replica. Server returns the server that handles all brokers'
-// gateways while this broker leads.
+// Loop returns the loop that owns the replica. The method Server returns the server that handles all
+// brokers' gateways while this broker leads.
 func (m *Store) Loop() *raftgroup.Loop                { return m.replica.loop }
 func (m *Store) Server() *gateway.Server              { return m.replica.server }
 func (m *Store) Node() *replicate.Node                { return m.replica.node }
@@ -100,7 +100,7 @@ func (m *Store) View(f func(*topology.State)) {
 	f(r.mu.state)
 }
 
-// Version changes with every change of the topology.
+// Version returns a number that changes with every change of the topology.
 func (m *Store) Version() uint64 { return m.replica.version.Load() }
 
 // Change proposes ops to the topology's leader and waits until they are applied locally. It then
@@ -254,8 +254,8 @@ func (r *replica) Lead(term uint64) {
 
 func (r *replica) Follow() { r.server.Follow() }
 
-// NextDue sets no deadline. The leader's work on the members and the format level is not urgent, so
-// it can wait for the occasional tick that even a quiescent loop gets.
+// NextDue sets no deadline. The leader's work on the member list and the format level is not urgent,
+// so that work can wait for the occasional tick that even a quiescent loop gets.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
 }

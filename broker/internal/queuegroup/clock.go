@@ -2,7 +2,8 @@ package queuegroup
 
 import "time"
 
-// clock is a group's time, by which its messages expire. The leader writes it into each entry.
+// clock keeps a group's time, which decides when messages expire. The leader writes this time into
+// each entry.
 //
 // The leader takes the time of the last entry, and adds the time elapsed on its monotonic clock. So
 // a message ages by elapsed time, even if the brokers' wall clocks differ. Each mirror sets its
@@ -10,7 +11,7 @@ import "time"
 //
 // A broker that has just started doesn't know the age of the last entry until it applies a new one.
 // Before that, it can become the leader only if no other broker leads, usually because all brokers
-// were stopped. In that case it takes the time from its wall clock, but never sets the group's time
+// were stopped. Such a leader takes the time from its wall clock, but never sets the group's time
 // back.
 type clock struct {
 	wall, monotonic func() time.Time

@@ -5,8 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// dispatch gives ready messages to consumers. Which consumer gets which message is decided
-// by queue.Dispatcher.
+// dispatch gives ready messages to consumers. queue.Dispatcher decides which consumer gets which
+// message.
 func (g *Group) dispatch() {
 	g.dispatcher.NewlyActive(g.activate)
 	g.dispatcher.DispatchPending(g.deliver)
@@ -29,8 +29,8 @@ func (g *Group) activate(id queue.ConsumerID) {
 	g.consumers.byID[id].session.gateway.Send(g.attachReply(id, nil))
 }
 
-// attachReply returns a reply with a consumer's rank. The gateway keeps the rank for the next leader,
-// so that the same consumer stays the single active one after a change of leader.
+// attachReply returns a reply with a consumer's rank (its queue.Consumer.Precedence). The gateway keeps
+// the rank for the next leader, so that the same consumer stays active after a change of leader.
 func (g *Group) attachReply(id queue.ConsumerID, err error) *gateway.Message {
 	return gateway.NewAttachReply(id, g.dispatcher.Precedence(id), err)
 }

@@ -10,10 +10,10 @@
 //	   needs a checkpoint; a sender takes the
 //	   group's state as it is now
 //	2  offer: the state's position          ────▶  asks raft whether it needs that state
-//	3                                       ◀────  answer: needed or not, and up to which
-//	                                               index it has the bodies
-//	4  state, in pieces                     ────▶  goes to a temporary file
-//	5  entries: the live ones that the      ────▶  go to the log as they come
+//	3                                       ◀────  answer: whether the state is needed, and up
+//	                                               to which index the mirror has the bodies
+//	4  state, in pieces                     ────▶  writes the pieces to a temporary file
+//	5  entries: the live ones that the      ────▶  writes the entries to the log as they come
 //	   mirror lacks, in pieces
 //	6  end: size and checksum               ────▶  reads the state back and installs it:
 //	                                               first in memory, then in the log
@@ -29,6 +29,6 @@
 // leader's throttle ties the transfer rate to the clients' commit rate. The same throttle limits a
 // Feeder, which reads old log entries for a mirror that is behind but needs no checkpoint.
 //
-// Package cluster passes messages and link events to this package, and calls it at each tick of a
-// group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
+// Package cluster passes messages and link events to this package, and also calls this package at each
+// tick of a group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
 package snapshot

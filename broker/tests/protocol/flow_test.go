@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-func TestBodiesOfAllSizesComeThrough(t *testing.T) {
+func TestBodiesOfAllSizesArriveIntact(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	for _, frameMax := range []uint32{4096, 131072} {
@@ -135,7 +135,7 @@ func TestClosedChannelRequeuesItsUnackedMessages(t *testing.T) {
 	bt.Call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "q"})
 }
 
-func TestFailedChannelAndLostConnectionRequeueToo(t *testing.T) {
+func TestChannelErrorAndLostConnectionRequeueUnackedMessages(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	other := bt.OpenChannelRaw(t, address)
@@ -196,7 +196,7 @@ func TestCancelOkComesAfterTheLastDelivery(t *testing.T) {
 		for range 10 {
 			d, _ := c.Delivery()
 			if d.DeliveryTag != last+1 {
-				t.Fatalf("tag %d after %d, want consecutive tags", d.DeliveryTag, last)
+				t.Fatalf("got delivery tag %d after tag %d, want consecutive tags", d.DeliveryTag, last)
 			}
 			last = d.DeliveryTag
 			<-room
@@ -255,7 +255,7 @@ func TestTransactions(t *testing.T) {
 	bt.Call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "in"})
 	c.Send(1, &amqp.TxCommit{})
 	if r := bt.Receive[*amqp.BasicReturn](c, 1); r.RoutingKey != "nowhere" {
-		t.Errorf("basic.return is %+v, want the key nowhere", r)
+		t.Errorf("basic.return is %+v, want the routing key \"nowhere\"", r)
 	}
 	c.Content()
 	bt.Receive[*amqp.TxCommitOk](c, 1)

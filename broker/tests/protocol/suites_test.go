@@ -159,7 +159,7 @@ func TestBehaviourRepublishingIsNotADeadLetterCycle(t *testing.T) {
 		case d := <-arrived:
 			m.Headers = d.Headers
 		case <-time.After(10 * time.Second):
-			t.Fatalf("retry %d has not arrived", i)
+			t.Fatalf("in round %d, the message did not come back to queue w within 10 s", i)
 		}
 	}
 	deaths := m.Headers["x-death"].([]any)

@@ -17,8 +17,8 @@ const minHeadroom = 16 << 20
 const limitPeriod = 10 * time.Second
 
 // followLimit keeps Go's memory limit below the limit of the control group until ctx ends, unless
-// GOMEMLIMIT is set. Go collects garbage more often near its own limit. That keeps the program
-// below the group's limit, at which the kernel would kill it.
+// GOMEMLIMIT is set. Go collects garbage more often as it nears its own limit. The program therefore
+// stays below the control group's limit, where the kernel would kill it.
 func followLimit(ctx context.Context, logger *slog.Logger, groupLimit memlimit.Provider) {
 	goLimit := func() (uint64, error) {
 		group, err := groupLimit()

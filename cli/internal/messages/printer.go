@@ -52,7 +52,7 @@ type messageView struct {
 	Exchange    string         `json:"exchange"`
 	RoutingKey  string         `json:"routing_key"`
 	Redelivered bool           `json:"redelivered"`
-	Remaining   *uint32        `json:"message_count,omitempty"` // only for get
+	Remaining   *uint32        `json:"message_count,omitempty"` // only for the command "get"
 	Properties  map[string]any `json:"properties"`
 	Bytes       int            `json:"payload_bytes"`
 	Payload     string         `json:"payload"`

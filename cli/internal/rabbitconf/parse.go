@@ -1,6 +1,6 @@
-// Package rabbitconf translates a rabbitmq.conf into flags of mirrormq serve. It also lists the
-// settings that have no matching flag, each with the reason. It marks a listed setting if leaving
-// that setting out weakens security. It reads files as RabbitMQ 3.13 does.
+// Package rabbitconf translates a rabbitmq.conf into flags for `mirrormq serve`. It also lists the
+// settings that have no matching flag, each with the reason, and marks those whose omission weakens
+// security. It reads files as RabbitMQ 3.13 does.
 package rabbitconf
 
 import (
@@ -42,9 +42,10 @@ var (
 	reference   = regexp.MustCompile(`\$\(([^)]+)\)`)
 )
 
-// Parse parses text, the contents of the file at path, and the files that it includes. If the file
-// is named rabbitmq.conf, Parse also reads the directory conf.d beside it. The last value of a key
-// wins. If an include line matches no file, Parse returns it as a setting with the key "include".
+// Parse parses the given text, which is the content of the file at the given path, and also the files
+// that the text includes. If the file is named rabbitmq.conf, Parse also reads the directory conf.d
+// beside it. The last value of a key wins. If an include line matches no file, Parse returns that line
+// as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
 	p, dir := &parser{index: make(map[string]int)}, filepath.Dir(path)
 	if err := p.parse("", dir, text, 0); err != nil {

@@ -10,8 +10,8 @@ import (
 )
 
 // TestMessagesBeyondMemory sets a size limit of 128 MiB on a broker with 512 MiB of memory. The
-// broker lowers the limit to fit its memory, and so refuses messages of 128 MiB. It must survive when
-// many clients publish messages of the largest size that it accepts.
+// broker lowers the limit to fit its memory, and so refuses messages of 128 MiB. The broker must
+// survive when many clients publish messages of the largest accepted size.
 func TestMessagesBeyondMemory(t *testing.T) {
 	plays(t, "short", "all")
 	binary := build(t)
@@ -30,10 +30,10 @@ func TestMessagesBeyondMemory(t *testing.T) {
 	defer cancel()
 	body := make([]byte, 128<<20)
 	if err := publishBody(ctx, b, "large0", body); err == nil || !strings.Contains(err.Error(), "larger than configured max size 33554432") {
-		t.Fatalf("a message of 128 MiB ended with %v, want it refused for its size", err)
+		t.Fatalf("publishing a message of 128 MiB returned %v, want a refusal because of its size", err)
 	}
 	if err := inParallel(size(32, 3), func(int) error { return publishBody(ctx, b, "large0", body[:32<<20]) }); err != nil {
-		t.Errorf("messages of 32 MiB ended with %v, want them confirmed", err)
+		t.Errorf("publishing messages of 32 MiB returned %v, want them confirmed", err)
 	}
 }
 

@@ -21,11 +21,11 @@ const (
 	libraries = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows"
 )
 
-// install installs Wine if it is missing, or returns why it can't.
+// install installs Wine if it is missing. It returns the reason if that is impossible, or else "".
 func install(t *testing.T) (lacks string) {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
-		return "the build is for amd64"
+		return "the Windows build is tested only on amd64"
 	}
 	if _, err := os.Stat(program); err == nil {
 		return ""
@@ -49,7 +49,7 @@ type windows struct {
 }
 
 // newWindows sets up the environment with links to Wine's libraries. Wine's own setup would copy
-// them (700 MB) and start services that the program does not need.
+// the libraries (700 MB) and start services that the program does not need.
 func newWindows(t *testing.T) *windows {
 	t.Helper()
 	w := &windows{home: t.TempDir(), data: filepath.Join(t.TempDir(), "data")}
@@ -79,7 +79,7 @@ func newWindows(t *testing.T) *windows {
 		}
 	}
 	t.Cleanup(func() {
-		for _, do := range []string{"-k", "-w"} { // Kill Wine's server and wait for it, since it writes to w.home.
+		for _, do := range []string{"-k", "-w"} { // Kill Wine's server and wait for its exit, since it writes to w.home.
 			stop := exec.Command(server, do)
 			stop.Env = w.environment()
 			_ = stop.Run() // Fails if the server has already exited.
