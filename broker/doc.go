@@ -1,6 +1,6 @@
 // Package broker runs a broker. It owns the configuration and the order in which the parts start
-// and stop. It wires up the packages in broker/internal, which do the work: docs/architecture.md
-// lists them, and follows a message through them.
+// and stop. It wires up the packages in broker/internal, which do the work. The page
+// docs/architecture.md lists those packages, and follows a message through them.
 //
 // To read the wiring, begin with start.go and shutdown.go. storage.go, open.go and servers.go create
 // the parts, ready.go waits for them, and events.go passes events between them.
@@ -9,8 +9,8 @@
 //
 // When the processors can't keep up, the order of the work matters. If work ran in order of
 // arrival, a heartbeat, a vote or a group's loop would wait for hundreds of connections at each
-// step. Other brokers would then consider this one lost. So connections are throttled in three
-// places:
+// step. Other brokers would then consider this broker lost. So connections are throttled in three
+// packages:
 //
 //	slots        at most two connections per processor work at the same time
 //	raftgroup    in each round, a group's loop first does the work for raft and elections, and

@@ -66,7 +66,7 @@ func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 			publisher.ExpectAck(1)
 			bt.Receive[*amqp.ChannelCloseOk](closing, 1)
 			if m := bt.Receive[*amqp.BasicCancel](watcher, 1); m.ConsumerTag != "watcher" {
-				t.Errorf("basic.cancel is %+v, want the tag watcher", m)
+				t.Errorf("basic.cancel is %+v, want the consumer tag \"watcher\"", m)
 			}
 			for i, a := range asked {
 				t.Log(a.queue)

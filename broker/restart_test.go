@@ -131,7 +131,8 @@ func TestExpiryOutlivesARestart(t *testing.T) {
 	}
 }
 
-// A crash leaves a checkpoint and the log after it. A clean stop leaves a complete checkpoint.
+// After a crash, the data consists of a checkpoint and the later log entries. After a clean stop, the
+// checkpoint alone is complete. The test restarts from both.
 func TestProducersAreRememberedOverARestart(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
@@ -155,7 +156,7 @@ func TestProducersAreRememberedOverARestart(t *testing.T) {
 }
 
 // A checkpoint ends at a fixed entry. Later entries may be applied before the checkpoint is written.
-// The checkpoint must not include them, or a restart would apply them twice.
+// The checkpoint must not include those entries, or a restart would apply them twice.
 func TestTopologySnapshotExcludesLaterEntries(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)

@@ -38,7 +38,7 @@ func (e *Elector) balance(now time.Time) {
 	for i := range e.voters {
 		v := &e.voters[i]
 		if i == e.self {
-			return // No broker that is preferred to this one can take over.
+			return // None of the brokers that rank above this broker can take over.
 		}
 		if v.caughtUpSince.IsZero() || now.Sub(v.caughtUpSince) < e.config.Timing.PreferredUptime || !e.cooldownPassed(now, v) {
 			continue
@@ -66,6 +66,6 @@ func (e *Elector) balanceCooldown(now time.Time, v *voter) time.Duration {
 }
 
 const (
-	lossMemory           = 32 // how many cooldowns the Elector remembers that a broker was lost while it led
+	lossMemory           = 32 // for this many cooldown periods, the Elector remembers that a broker failed as leader
 	maxCooldownDoublings = 4
 )

@@ -60,13 +60,13 @@ func TestPassOnChoosesBestConnectedBroker(t *testing.T) {
 	}
 }
 
-// Balancing waits for a while after a link recovers, because a lossy link is cut again and again.
+// Balancing waits for a while after a link recovers, because a lossy link fails again and again.
 func TestBalancingSkipsRecentlyUnreachableBroker(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Missed = map[string]int{"b1": 1}
 	if at, ok := l.lead(time.Minute); ok {
-		t.Fatalf("leadership went back to b1 after %v, though b3 does not reach b1", at)
+		t.Fatalf("leadership went back to b1 after %v, want no transfer while b3 cannot reach b1", at)
 	}
 	l.local.Missed = nil
 	if at, ok := l.lead(time.Minute); !ok || at < 9*time.Second {

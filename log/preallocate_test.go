@@ -18,8 +18,8 @@ func spareFiles(t testing.TB, dir string) []string {
 	return paths
 }
 
-// passThrough appends the entries from first to last, of 300 bytes each. It releases each entry and
-// raises the floor, so that segments are dropped.
+// passThrough appends entries of 300 bytes with the given range of indexes. It releases each entry and
+// writes checkpoints, so that segments are dropped.
 func passThrough(t testing.TB, l *Log, first, last uint64) {
 	t.Helper()
 	for i := first; i <= last; i++ {
@@ -131,9 +131,9 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 	}
 }
 
-// The power fails after a segment has begun in a spare file, but before the file's rename is durable.
-// So the file reappears under its spare name. It holds old records of the same segment that the next
-// process creates again.
+// The power fails after a segment was started in a spare file, but before the file's rename is durable.
+// So the file reappears under its spare name. The file holds stale records of a segment that the next
+// process will create again.
 func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))

@@ -32,7 +32,7 @@ func tailRecords(l *Log) int {
 	return int(l.mu.tail().size)
 }
 
-// wantRepaired opens a log with a torn tail, and checks that it accepts new appends.
+// wantRepaired opens a log with a torn tail, and checks that the log accepts new appends.
 func wantRepaired(t *testing.T, dir string, last uint64) {
 	t.Helper()
 	l := mustOpen(t, dir, Options{})
@@ -111,14 +111,14 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 		// The pages of one batch may reach the disk in any order. The batch was never acknowledged, so
 		// the hole counts as a torn tail and not as damage.
 		dir, tail, batch := tailed(t)
-		at := batch + int(framed(headerSize)) // after the synced record
+		at := batch + int(framed(headerSize)) // the offset after the record of kindSynced
 		clear(tail[at : at+10])
 		mustWrite(t, tailFile(t, dir), tail)
 		wantRepaired(t, dir, 3)
 	})
 	t.Run("a synced record without its length", func(t *testing.T) {
-		// The batch's first byte is that length. It may be the last byte of a sector that never reached the
-		// disk.
+		// The length prefix of that record is the batch's first byte. This byte may be the last byte of
+		// a sector that never reached the disk.
 		dir, tail, batch := tailed(t)
 		tail[batch] = 0
 		mustWrite(t, tailFile(t, dir), tail)
@@ -272,7 +272,7 @@ func TestSideIndexesAreBuiltAgain(t *testing.T) {
 	dir := sealed(t)
 	indexes, err := filepath.Glob(filepath.Join(dir, indexesName, "*"))
 	if err != nil || len(indexes) != len(segmentFiles(t, dir))-1 {
-		t.Fatalf("%d side indexes, %v, want one per sealed segment", len(indexes), err)
+		t.Fatalf("found %d side indexes (error %v), want one per sealed segment", len(indexes), err)
 	}
 	want := mustRead(t, indexes[1])
 	for name, damage := range map[string]func() error{

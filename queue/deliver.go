@@ -13,16 +13,16 @@ type Delivery struct {
 	Queue       entry.QueueID
 	Message     entry.MessageID
 	Ref         entry.Ref
-	Deliveries  uint32 // how often the message was requeued before
+	Deliveries  uint32 // how many times the message was requeued before
 	Redelivered bool
-	NoAck       bool // the message is already settling; the caller proposes a Settle once the delivery is written
+	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written
 }
 
 // DispatchPending delivers as many ready messages as the consumers' limits allow. It visits each
-// queue that has gained ready messages or consumer capacity since the last call. The lowest id goes
-// first. Consumers are served by priority, and round-robin within a priority. Consumers that wait
-// for their channel's prefetch are woken round-robin, regardless of priority. fn must not call the
-// dispatcher.
+// queue that has gained ready messages or consumer capacity since the last call. The message with the
+// lowest id is delivered first. Consumers are served by priority, and round-robin within a priority.
+// Consumers that are blocked by their channel's prefetch limit are woken round-robin, regardless of
+// priority. fn must not call the dispatcher.
 func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.removeInherited()
 	for i := 0; i < len(d.pending); i++ { // d.pending may grow during the loop.
@@ -120,7 +120,7 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 //
 // If Get returns false and that number is 0, nothing is ready or there is no such queue. If Get
 // returns false and that number is not 0, the next message lies above the high-water mark. The caller
-// may then retry Get once the ops of AppendReserves are applied.
+// may then retry Get once the ops from AppendReserves, which raise the mark, are applied.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)
@@ -157,7 +157,7 @@ func (d *Dispatcher) addUnacked(c *consumer) {
 	}
 }
 
-// removeUnacked is the opposite of addUnacked: the message left the consumer.
+// removeUnacked is the opposite of addUnacked: the consumer no longer holds the message.
 func (d *Dispatcher) removeUnacked(c *consumer) {
 	c.unacked--
 	if !c.forGet {
@@ -171,7 +171,7 @@ func (d *Dispatcher) removeUnacked(c *consumer) {
 	}
 }
 
-// redelivered reports whether a client may have seen a message of this level before.
+// redelivered reports whether a client may already have seen the given message of this priority level.
 func (l *dispatchLevel) redelivered(id uint64, r record) bool {
 	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo)
 }

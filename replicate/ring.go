@@ -15,15 +15,15 @@ const leastSlots = 64
 
 // Ring holds a group's newest entries, so that they can be applied and delivered without disk reads.
 // A Budget bounds the Ring's bytes, and the Ring drops the oldest entry first. The newest entry is
-// about to be applied, so the Ring keeps it, however large it is, until the next entry arrives. Only
+// about to be applied, so that entry stays until the next one arrives, regardless of its size. Only
 // the owner's loop changes the Ring; Get may be called from any goroutine and takes no lock.
 type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// Ring.grown is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set while the
-	// ring stays that large. The next call of forget may evict the entries whose index is below
-	// Ring.old. appendedBytes is the number of bytes appended since the last call of forget.
+	// grown is a callback that runs when the ring grows beyond Budget.idleBytes. aboveIdle is set while
+	// the ring stays that large. The next call of Ring.forget may evict the entries whose index is below
+	// Ring.old. appendedBytes is the number of bytes appended since the last call of Ring.forget.
 	grown         func()
 	aboveIdle     bool
 	old           uint64
@@ -46,8 +46,8 @@ func newRing(budget *Budget, grown func()) *Ring {
 	return r
 }
 
-// Get returns the payload of the entry at index, false if the ring does not hold it.
-// The caller may keep the payload and must not change it.
+// Get returns the payload of the entry at the given index, or false if the ring does not hold that
+// entry. The caller may keep the payload but must not change it.
 //
 // REQUIRES: the entry at index was applied; unapplied entries may still be replaced.
 func (r *Ring) Get(index uint64) ([]byte, bool) {
@@ -70,7 +70,7 @@ func (r *Ring) entry(index uint64) *raftpb.Entry {
 }
 
 // put appends e after the last entry, or replaces all entries from e's index on.
-// If e follows a gap, which only happens at the start of a log, it becomes the only entry.
+// If e follows a gap, which only happens at the start of a log, e becomes the only entry.
 func (r *Ring) put(e *raftpb.Entry) {
 	index, before := e.GetIndex(), r.bytes.Load()
 	switch {
@@ -99,8 +99,8 @@ func (r *Ring) put(e *raftpb.Entry) {
 }
 
 // forget evicts old entries that have been applied, until only Budget.idleBytes bytes remain. An
-// entry is old if it was already in the ring at the previous call. forget evicts nothing if the group
-// is busy. It reports whether the ring is still larger than Budget.idleBytes.
+// entry is old if it was already in the ring at the previous call. Nothing is evicted if the group is
+// busy. The result says whether the ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
 	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {
@@ -118,7 +118,7 @@ func (r *Ring) forget(applied uint64) (more bool) {
 	return r.aboveIdle
 }
 
-// Release drops all entries. The owner calls it when it stops.
+// Release drops all entries. The ring's owner calls Release when the owner stops.
 func (r *Ring) Release() {
 	r.old, r.appendedBytes = r.next, 0
 	for r.first < r.next {
@@ -153,7 +153,7 @@ func (r *Ring) drop(index uint64) {
 	r.bytes.Add(-entrySize(e))
 }
 
-// grow doubles the slots until [first, next) fits. O(entries), but rare.
+// grow doubles the number of slots until [first, next) fits. Resizing takes O(entries) time, but is rare.
 func (r *Ring) grow() []atomic.Pointer[raftpb.Entry] {
 	old := *r.slots.Load()
 	if r.next-r.first <= uint64(len(old)) {
@@ -162,7 +162,7 @@ func (r *Ring) grow() []atomic.Pointer[raftpb.Entry] {
 	return r.resize(2 * len(old))
 }
 
-// shrink keeps halving the slots while at least three quarters of them are free.
+// shrink keeps halving the number of slots while at least three quarters of the slots are free.
 func (r *Ring) shrink() {
 	was := len(*r.slots.Load())
 	size := was

@@ -25,7 +25,7 @@ func TestErrorsHaveReplyNameAndScope(t *testing.T) {
 		{NotImplemented("immediate=true"), "NOT_IMPLEMENTED - immediate=true", true},
 	} {
 		if c.err.Text != c.text || c.err.Connection != c.connection {
-			t.Errorf("got %+v, want %q, connection %t", c.err, c.text, c.connection)
+			t.Errorf("got %+v, want the text %q and Connection = %t", c.err, c.text, c.connection)
 		}
 		var e *Error
 		if err := error(c.err); !errors.As(err, &e) || !strings.HasSuffix(err.Error(), c.text) {

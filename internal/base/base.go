@@ -61,7 +61,7 @@ func RandomID() uint64 {
 	return binary.LittleEndian.Uint64(b[:]) | 1
 }
 
-// Sleep waits for d. If ctx ends first, it returns the cause.
+// Sleep waits for the duration d. If ctx ends first, Sleep returns the context's cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

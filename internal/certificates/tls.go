@@ -23,7 +23,7 @@ func (s *Source) Listener(verify bool) *tls.Config {
 			mu.Lock()
 			defer mu.Unlock()
 			// All connections share one configuration, because it holds the keys for session resumption.
-			// Changed files get a new configuration, so a new authority invalidates the old sessions.
+			// When the files change, a new configuration is made, so a new CA invalidates the old sessions.
 			if p := s.current.Load(); p != from {
 				from, made = p, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*p.certificate}}
 				if verify && p.authorities != nil {
@@ -37,7 +37,7 @@ func (s *Source) Listener(verify bool) *tls.Config {
 
 // Link returns the TLS configuration for both ends of a connection between brokers. Each end
 // presents a certificate signed by the CA. The certificate must also name a broker's host, because
-// the CA may sign for other services too. Config.Guests relaxes this for joining brokers.
+// the CA may sign for other services too. Config.Guests relaxes the host check for joining brokers.
 func (s *Source) Link() *tls.Config {
 	config := s.link(s.verifyPeer)
 	if s.config.Guests {

@@ -6,8 +6,8 @@ type Imported struct {
 	// unchanged.
 	Made int `json:"made"`
 	Kept int `json:"kept"`
-	// Passed lists the skipped objects, each with its reason. An object is skipped if it exists with
-	// other settings, or if it is one that the broker creates on its own.
+	// Passed lists the skipped objects, each with the reason. An object is skipped if it exists with
+	// different settings, or if the broker creates that object on its own.
 	Passed []string `json:"passed_over"`
 	// Warnings are about objects that were imported, not about skipped ones.
 	Warnings []string `json:"warnings"`

@@ -17,7 +17,7 @@ import (
 type odd struct {
 	fake
 	second string
-	// The method "formed" returns noCluster, and records its argument in the field "told".
+	// These fields hold the error that odd.formed returns, and the place where it records its argument.
 	noCluster error
 	told      *[]Config
 }
@@ -82,6 +82,6 @@ func TestMembersThatFormNoClusterAreKilled(t *testing.T) {
 	split := errors.New("two of one mind, one of another")
 	_, err := StartCluster(within(t, 30*time.Second), odd{fake{"serves", &cleaned}, "serves", split, &told}, Config{Dir: t.TempDir()}, 3)
 	if !errors.Is(err, split) || cleaned.Load() < 3 {
-		t.Errorf("StartCluster returned %v after %d cleanups, want the error of the method formed and at least 3 cleanups", err, cleaned.Load())
+		t.Errorf("StartCluster returned %v after %d cleanups, want the error from odd.formed and at least 3 cleanups", err, cleaned.Load())
 	}
 }

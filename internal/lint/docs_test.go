@@ -56,7 +56,7 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 			continue
 		}
 		if earlier := lines[line[:beginning]]; earlier > 0 {
-			t.Errorf("CHANGELOG.md: line %d begins like line %d: say it once, or begin it differently", n, earlier)
+			t.Errorf("CHANGELOG.md: line %d begins like line %d: remove the duplicate, or begin one of the lines differently", n, earlier)
 		}
 		lines[line[:beginning]] = n
 	}

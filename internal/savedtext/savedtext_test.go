@@ -59,7 +59,7 @@ func TestReadKeepsInvalidUTF8AndCheckReportsIt(t *testing.T) {
 	} {
 		text, err := Read(strings.NewReader(saved), 100)
 		if err != nil || string(text) != strings.TrimPrefix(saved, "\ufeff") {
-			t.Errorf("Read(%q) = %q, %v; want the same bytes without a mark", saved, text, err)
+			t.Errorf("Read(%q) = %q, %v; want the same bytes without a byte-order mark", saved, text, err)
 		}
 		if err = Check(text); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), line) {
 			t.Errorf("%q: Check returned %v, want ErrNotUTF8 with %q", saved, err, line)

@@ -61,7 +61,7 @@ func (d *driver) declare(q Queue) *Queue {
 	q.ID, q.Vhost = d.lastID, cmp.Or(q.Vhost, "/")
 	r := d.do(d.must(AppendDeclareQueue(nil, &q)))
 	if r.Code != OK {
-		d.t.Fatalf("declare %s: %+v, want OK", q.Name, r)
+		d.t.Fatalf("declaring queue %s returned %+v, want OK", q.Name, r)
 	}
 	return r.Queue
 }
@@ -75,7 +75,7 @@ func (d *driver) declareExchange(e Exchange) {
 	d.t.Helper()
 	e.Vhost = "/"
 	if r := d.do(d.must(AppendDeclareExchange(nil, &e))); r.Code != OK {
-		d.t.Fatalf("declare %s: %+v, want OK", e.Name, r)
+		d.t.Fatalf("declaring exchange %s returned %+v, want OK", e.Name, r)
 	}
 }
 

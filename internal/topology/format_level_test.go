@@ -17,7 +17,7 @@ func TestTheFormatLevelNeverFalls(t *testing.T) {
 		}
 	}
 	if d.restart(); d.state.FormatLevel() != 2 {
-		t.Errorf("level %d after a restart, want 2", d.state.FormatLevel())
+		t.Errorf("the format level is %d after a restart, want 2", d.state.FormatLevel())
 	}
 }
 

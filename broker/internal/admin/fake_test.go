@@ -23,7 +23,7 @@ import (
 )
 
 // fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
-// Tests that change them while the server runs must hold the mutex.
+// Tests that change the fields while the server runs must hold the mutex.
 type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
@@ -159,7 +159,7 @@ func (f *fakeSource) CloseConnection(name, reason string) error {
 	return httpapi.ErrNotFound
 }
 
-// guestOnly admits guest only from loopback, and other users from any address.
+// guestOnly admits the user "guest" only from a loopback address, and other users from any address.
 type guestOnly struct{}
 
 func (guestOnly) Authenticate(_ context.Context, user, password string, remote net.Addr) error {
@@ -265,7 +265,7 @@ func newServer(f *fakeSource) *Server {
 	})
 }
 
-// request builds a request as guest from loopback.
+// request builds a request from the user "guest" at a loopback address.
 func request(method, target string) *http.Request {
 	r := httptest.NewRequest(method, target, nil)
 	r.RemoteAddr, r.Host = "127.0.0.1:40000", "localhost:15672"
@@ -279,7 +279,7 @@ func serve(s *Server, r *http.Request) *httptest.ResponseRecorder {
 	return w
 }
 
-// get fetches a path as guest and decodes the JSON answer.
+// get fetches a path as the user "guest" and decodes the JSON answer.
 func get[T any](t *testing.T, s *Server, path string) T {
 	t.Helper()
 	t.Logf("GET %s", path)

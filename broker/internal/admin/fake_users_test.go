@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// fakeAccess keeps users, permissions and vhosts in plain slices. If err is set, every change
-// returns it.
+// fakeAccess keeps users, permissions and vhosts in plain slices. If its error field is set, every
+// change returns that error.
 type fakeAccess struct {
 	users       []topology.User
 	permissions []topology.Permission

@@ -18,7 +18,7 @@ func signIn(s *Server, kind, text string) *httptest.ResponseRecorder {
 	return serve(s, r)
 }
 
-// The helper "with" returns a request that has the cookie and no password.
+// with returns a request that has the cookie and no password.
 func with(cookie *http.Cookie, method, path string) *http.Request {
 	r := httptest.NewRequest(method, path, nil)
 	r.RemoteAddr, r.Host = "192.0.2.9:40000", "broker.example:15672"
@@ -34,27 +34,27 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 	for kind, text := range map[string]string{"application/json": signingIn, "application/x-www-form-urlencoded": "username=admin&password=secret"} {
 		w := signIn(s, kind, text)
 		if w.Code != 200 || !strings.Contains(body(w), `"name":"admin"`) || len(w.Result().Cookies()) != 1 {
-			t.Fatalf("%s: %d %s %v, want 200 for admin and one cookie", kind, w.Code, body(w), w.Header())
+			t.Fatalf("signing in with %s: got status %d, body %s and headers %v; want 200 for the user admin and one cookie", kind, w.Code, body(w), w.Header())
 		}
 		cookie := w.Result().Cookies()[0]
 		if !cookie.HttpOnly || cookie.SameSite != http.SameSiteStrictMode || strings.Contains(cookie.Value, "secret") {
 			t.Errorf("the cookie is %v, want HttpOnly, SameSite=Strict and no password", cookie)
 		}
 		if w := serve(newServer(f), with(cookie, "GET", "/api/whoami")); w.Code != 200 { // The new server acts as another broker.
-			t.Errorf("%s: the session at another broker: %d %s, want 200", kind, w.Code, body(w))
+			t.Errorf("%s: using the session at another broker: got status %d and body %s, want 200", kind, w.Code, body(w))
 		}
 		r := with(cookie, "PUT", "/api/vhosts/v")
 		r.Header.Set("Origin", "http://elsewhere.example")
 		if w := serve(s, r); w.Code != 403 {
-			t.Errorf("for a cross-origin request: %d, want 403", w.Code)
+			t.Errorf("a cross-origin request got status %d, want 403", w.Code)
 		}
 	}
 	w := signIn(s, "application/json", `{"username":"admin","password":"wrong"}`)
 	if w.Code != 401 || w.Header().Get("WWW-Authenticate") != "" || len(w.Result().Cookies()) > 0 {
-		t.Errorf("with a wrong password: %d %v, want 401 without WWW-Authenticate or a cookie", w.Code, w.Header())
+		t.Errorf("a wrong password got status %d and headers %v, want 401 without WWW-Authenticate or a cookie", w.Code, w.Header())
 	}
 	if w := signIn(s, "application/json", `{"username":"guest","password":"guest"}`); w.Code != 401 {
-		t.Errorf("guest from a remote address: %d, want 401", w.Code)
+		t.Errorf("signing in as guest from a remote address: got status %d, want 401", w.Code)
 	}
 	f.users[1].Tags = nil
 	if w := signIn(s, "application/json", signingIn); w.Code != 401 || !strings.Contains(body(w), "Not management user") || len(w.Result().Cookies()) > 0 {
@@ -79,17 +79,17 @@ func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 		s := newServer(f)
 		cookie := signIn(s, "application/json", signingIn).Result().Cookies()[0]
 		if w := serve(s, with(cookie, "GET", "/api/whoami")); w.Code != 200 {
-			t.Fatalf("%s: %d before the change, want 200", name, w.Code)
+			t.Fatalf("%s: got status %d before the change, want 200", name, w.Code)
 		}
 		end(f, cookie)
 		if w := serve(s, with(cookie, "GET", "/api/whoami")); w.Code != 401 {
-			t.Errorf("%s: %d after the change, want 401", name, w.Code)
+			t.Errorf("%s: got status %d after the change, want 401", name, w.Code)
 		}
 	}
 	f := newFake()
 	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], 0, time.Now())}
 	if w := serve(newServer(f), with(guest, "GET", "/api/whoami")); w.Code != 401 {
-		t.Errorf("guest's session from a remote address: %d, want 401", w.Code)
+		t.Errorf("using guest's session from a remote address: got status %d, want 401", w.Code)
 	}
 }
 

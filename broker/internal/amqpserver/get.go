@@ -30,7 +30,7 @@ func (ch *channel) basicGet(ctx context.Context, m *amqp.BasicGet) error {
 				s.answerGet(r)
 			}
 			return orNoSuchQueue(r.Err, q)
-		case <-ctx.Done(): // A message that arrives after this is requeued when the channel closes.
+		case <-ctx.Done(): // If a message arrives later, it is requeued when the channel closes.
 			return ctx.Err()
 		}
 	})

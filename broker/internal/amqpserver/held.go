@@ -14,8 +14,8 @@ import (
 const (
 	// defaultMaxHeld is the default for Config.MaxHeld.
 	defaultMaxHeld = 256 << 20
-	// A content is a message's header and body. Memory must be reserved before a content of at least
-	// largeContent bytes is read.
+	// largeContent is the size from which memory must be reserved before a content is read. A content
+	// is a message's header and body.
 	largeContent = 64 << 10
 	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
 	// reason is that each connection may have one submission in flight even if the group's window is
@@ -27,7 +27,7 @@ const (
 	// quietTime is how long a client may send nothing in the middle of a large message while other
 	// clients wait for the memory that the message holds.
 	quietTime = 10 * time.Second
-	// A client counts as sending only if it sends at least leastProgress bytes within quietTime, and
+	// A client counts as sending only if, within quietTime, it sends at least leastProgress bytes and
 	// at least 1/progressParts of the announced size of its large messages. Heartbeats or a trickle of
 	// bytes are not enough to keep a reservation.
 	leastProgress = 4 << 10
@@ -43,8 +43,8 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // free the memory, because an alarm stops the clients from sending the rest.
 //
 // A large content is read only after its announced size is reserved. Reservations may use half of
-// Config.MaxHeld, and are guaranteed: if the limit is exceeded, closeHolders closes connections that
-// hold unreserved memory. Safe from any goroutine.
+// Config.MaxHeld, and are guaranteed: if Config.MaxHeld is exceeded, closeHolders closes connections
+// that hold unreserved memory. A heldMemory is safe for concurrent use.
 type heldMemory struct {
 	limit    int64 // Config.MaxHeld
 	bytes    atomic.Int64
@@ -56,7 +56,7 @@ type heldMemory struct {
 	}
 }
 
-// addHuge adds size to the bytes counted in h.contents, if size is at least hugeContent.
+// addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
 func (h *heldMemory) addHuge(size int) {
 	if size >= hugeContent {
 		h.contents.bytes.Add(int64(size))
@@ -71,7 +71,7 @@ func (h *heldMemory) removeHuge(size int) {
 	}
 }
 
-// holding is a connection's part of heldMemory.
+// holding is one connection's share of heldMemory.
 type holding struct {
 	bytes        atomic.Int64
 	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
@@ -96,7 +96,7 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since count last grew by at least the given minimum. If the last
+// stalledFor returns the time since the counter last grew by at least the given minimum. If the last
 // argument is false, the measurement restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
@@ -105,7 +105,7 @@ func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) t
 	return now.Sub(p.since)
 }
 
-// hold adds n bytes to the connection's held memory; n may be negative. Safe from any goroutine.
+// hold adds n bytes to the connection's held memory; n may be negative. Any goroutine may call it.
 func (c *connection) hold(n int) {
 	c.holding.bytes.Add(int64(n))
 	if held := &c.server.held; held.bytes.Add(int64(n)) > held.limit && n > 0 {
@@ -116,7 +116,7 @@ func (c *connection) hold(n int) {
 // holder is a connection that closeHolders may close.
 type holder struct {
 	conn  *connection
-	bytes int64 // not counting reserved bytes
+	bytes int64 // the connection's held memory, not counting reserved bytes
 	quiet bool  // nothing has arrived for quietTime in the middle of a message
 }
 
@@ -199,8 +199,8 @@ func (c *connection) freeContents(size int, reserved bool) {
 	contents.wakeNext()
 }
 
-// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
-// quietTime, if memory is short. Stalled connections call it periodically.
+// closeQuietHolders does nothing unless memory is short. It closes connections whose clients have sent
+// almost nothing of a large message for quietTime. Stalled connections call this method periodically.
 func (s *Server) closeQuietHolders() {
 	if s.held.contents.hasRoom() {
 		return

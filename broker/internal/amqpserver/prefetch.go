@@ -28,11 +28,11 @@ func (ch *channel) basicQos(m *amqp.BasicQos) error {
 // channel may have unacked together.
 //
 // Each group enforces the limit separately. If a channel consumes from several groups, the total of
-// their deliveries may exceed the limit. The excess deliveries are parked here until acks make
-// room. Guarded by the outbox's mutex; unused while there is no limit.
+// their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks
+// make room. The outbox's mutex guards the struct, which is unused while there is no limit.
 type sharedPrefetch struct {
 	limit  int
-	sent   int // deliveries in the outbox or at the client, and not settled
+	sent   int // number of unsettled deliveries in the outbox or at the client
 	parked []delivery
 }
 

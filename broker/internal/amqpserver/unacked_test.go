@@ -21,13 +21,13 @@ func TestUnackedAgainstAModel(t *testing.T) {
 				message := entry.MessageID(random.Uint64())
 				last++
 				if tag := u.add(nil, message, 1); tag != last {
-					t.Fatalf("seed %d: tag %d, want %d", seed, tag, last)
+					t.Fatalf("seed %d: add returned tag %d, want %d", seed, tag, last)
 				}
 				model[last] = message
 			case n < 10:
 				last++
 				if tag := u.skip(); tag != last {
-					t.Fatalf("seed %d: tag %d, want %d", seed, tag, last)
+					t.Fatalf("seed %d: skip returned tag %d, want %d", seed, tag, last)
 				}
 			case n < 17:
 				tag := last - min(last, uint64(random.IntN(200)))

@@ -21,8 +21,8 @@ const (
 // whole entry.
 //
 // The first reader of an entry uses its own buffer, so an entry that is read once makes no garbage.
-// The pointers are weak, so the table keeps no payload beyond the next garbage collection. Safe from
-// any goroutine.
+// The pointers are weak, so the table keeps no payload beyond the next garbage collection. The type is
+// safe for concurrent use.
 type sharedEntries struct {
 	mu    sync.Mutex
 	slots [sharedSlots]sharedSlot
@@ -40,8 +40,8 @@ type sharedEntry struct {
 	payload []byte // immutable; nil if the read failed
 }
 
-// payload returns the payload of an applied entry. It returns nil if the caller must read the entry
-// itself, because the caller is the first to ask for it, or because the shared read failed.
+// payload returns the payload of an applied entry. A nil result means that the caller must read the
+// entry itself: either the caller is the first to ask for the entry, or the shared read failed.
 func (s *sharedEntries) payload(from *queuegroup.Group, index uint64) []byte {
 	e := s.find(from, index)
 	if e == nil {

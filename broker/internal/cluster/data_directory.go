@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// membersFile, in the data directory, identifies the cluster that the data belongs to. It has a
-	// line for each broker's name (or "alone"), and the numbers of copies and groups. It is ignored
-	// once stateFile exists.
+	// membersFile is the file in the data directory that identifies the cluster to which the data
+	// belongs. It has a line for each broker's name (or "alone"), and the numbers of copies and groups.
+	// The file is ignored once stateFile exists.
 	membersFile = "members"
 	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
 	// the same name that lost its data. If the file exists, this broker uses a new raft id, called
@@ -28,15 +28,15 @@ const (
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory, whose id is given as identity. The integer
-// argument is the highest group id in the directory's log, or -1 if the log has no group.
+// OpenLayout reads the layout from the data directory. The uint64 argument is the directory's id. The
+// int argument is the highest group id in the directory's log, or -1 if the log has no group.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of copies and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
 // differences are logged and ignored.
 func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
-	// An earlier process may have exited before syncing the directory. The files in it decide which
-	// raft ids vote, so they must survive a power failure.
+	// An earlier process may have exited before syncing the directory. The directory's files decide
+	// which raft ids vote, so these files must survive a power failure.
 	if err := base.SyncDirectory(data); err != nil {
 		return nil, err
 	}
@@ -124,7 +124,8 @@ func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 	return made
 }
 
-// check returns an error if the requested names differ from the stored ones. It logs ignored flags.
+// check returns an error if the requested broker names differ from the stored names. It also logs
+// the flags that are ignored.
 func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger) error {
 	names, wanted := slices.Sorted(slices.Values(activeNames(m))), c.Cluster
 	if alone {
@@ -137,10 +138,10 @@ func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger
 		return othersData(names, wanted)
 	}
 	if c.Copies != 0 && c.Copies != int(m.Copies) {
-		warnIgnored(logger, "--copies", c.Copies, m.Copies, "mirrormq set copies changes it")
+		warnIgnored(logger, "--copies", c.Copies, m.Copies, "use mirrormq set copies to change the number")
 	}
 	if groups := len(m.Groups) - 1; c.Groups != 0 && c.Groups < groups {
-		warnIgnored(logger, "--groups", c.Groups, groups, "it can be raised, not lowered")
+		warnIgnored(logger, "--groups", c.Groups, groups, "the number of groups can be raised, but not lowered")
 	}
 	return nil
 }

@@ -59,8 +59,8 @@ func TestSlotsStayUniqueAcrossJoinsAndRemovals(t *testing.T) {
 	}
 }
 
-// Regression: the other brokers remembered the removed broker's incarnation, and treated the new
-// broker of that name as one that had lost its data.
+// Regression: the other brokers remembered the removed broker's incarnation. So they assumed that a
+// new broker with the same name was the old broker and had lost its data.
 func TestRemovedBrokerMayRejoinWithNewData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
@@ -91,8 +91,8 @@ func TestRemovedBrokerMayRejoinWithNewData(t *testing.T) {
 	}
 }
 
-// While b1 was down, b3 was removed and a new broker joined under its name. The new b3 may lead the
-// topology, so b1 must accept its raft messages to learn the members.
+// While b1 was down, b3 was removed and a new broker joined under the name b3. The new b3 may lead the
+// topology, so b1 must accept raft messages from the new b3 to learn the current members.
 func TestStaleBrokerAcceptsRaftFromARejoinedPeer(t *testing.T) {
 	const identity = 99
 	n := startNetwork(t, "b1", "b2", "b3")
@@ -118,7 +118,7 @@ func TestStaleBrokerAcceptsRaftFromARejoinedPeer(t *testing.T) {
 	}
 }
 
-// A newly joined broker gets MsgWiped from a peer that remembers an earlier broker of that name.
+// A newly joined broker gets MsgWiped from a peer that remembers an earlier broker with the same name.
 func TestJoinedBrokerIgnoresStaleMsgWiped(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b3 := n["b3"]
@@ -133,8 +133,8 @@ func TestJoinedBrokerIgnoresStaleMsgWiped(t *testing.T) {
 	}
 }
 
-// Regression: a broker joined quickly under a removed broker's name, and lost its links when the
-// others disconnected the removed broker.
+// Regression: a new broker joined under the name of a broker that had just been removed. The new broker
+// lost its links when the other brokers disconnected the removed broker.
 func TestDisconnectingARemovedBrokerKeepsItsSuccessor(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]

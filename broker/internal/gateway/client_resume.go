@@ -34,7 +34,7 @@ func (c *Client) SetLeader(leader string, term uint64) {
 }
 
 // LinkBroken is called when messages to a broker may have been lost. That broker may still be the
-// leader. The Client sends it nothing more until LinkRestored or Tick.
+// leader. The Client sends nothing more to that broker until LinkRestored or Tick is called.
 func (c *Client) LinkBroken(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,10 +53,10 @@ func (c *Client) LinkRestored(broker string) {
 }
 
 // Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
-// time. If this process was paused, Tick checks that the session has survived. It fails overdue
-// publishes with ErrPublishTimeout. After GiveUp, it completes the pending requests. It reports
-// whether the Client is idle. An idle Client needs only one Tick per second, until the Client calls
-// Config.RequestTick.
+// time. If this process was paused, Tick checks that the session has survived. Tick also fails overdue
+// publishes with ErrPublishTimeout and, after GiveUp, completes the pending requests. The result
+// says whether the Client is idle. An idle Client needs only one Tick per second, until the Client
+// calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -94,8 +94,9 @@ func (c *Client) disconnect() {
 	c.RequestTick()
 }
 
-// connect returns the function that sends to a leader. That function returns false if the message
-// is lost. connect returns nil if this broker is named as the leader but has no copy of the group.
+// connect returns a function that sends a message to the given leader. That function returns false if
+// the message is lost. If this broker is named as the leader but has no copy of the group, connect
+// returns nil.
 func (c *Client) connect(leader string) func(*Message) bool {
 	if leader != c.Self {
 		return func(m *Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
@@ -165,7 +166,7 @@ func (c *Client) sendConsumers() {
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
 		if f.detached {
-			continue // Messages not yet written to this consumer are reported with its channel.
+			continue // Messages that are not yet written to this consumer's socket are reported with its channel.
 		}
 		var held []entry.Range
 		switch ch := c.mu.channels[f.Channel]; {

@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// This file has the constructors and readers of a session's messages, except for its calls.
-// Client.toLeader and Session.Send add Group and Term.
+// This file has the constructors and accessors of a session's messages, except for the messages of
+// calls. Client.toLeader and Session.Send fill in the fields Group and Term.
 
 // NewHello opens a session. A MsgHello is also called a greeting, and the Client numbers its
-// greetings. The field n asks a leader of release 0.2.0 for inline bodies.
+// greetings. Message.n is set to 1, which asks a leader that runs version 0.2.0 for inline bodies.
 func NewHello(session entry.SessionID, greeting uint64) *Message {
 	return &Message{Kind: MsgHello, Session: session, seq: greeting, n: 1}
 }
@@ -19,14 +19,15 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 // NewHelloReply accepts a greeting.
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
-// NewResumed ends the Client's report of its state. paused is true if the Client's broker was paused.
-// The leader answers with a MsgReassigned for each claim to unacked messages that it refuses, and
-// then with a MsgResumed.
+// NewResumed ends the Client's report of its state. The flag is true if the Client's broker was
+// paused. The report claims unacked messages. The leader answers with a MsgReassigned for each claim
+// that it refuses, and then with a MsgResumed.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }
 
-// greeting reads a MsgHello or MsgResumed. paused reads a MsgResumed.
+// greeting returns the greeting's number from a MsgHello or MsgResumed. The next method returns the
+// flag of a MsgResumed.
 func (m *Message) greeting() uint64 { return m.seq }
 func (m *Message) paused() bool     { return m.n != 0 }
 
@@ -35,7 +36,7 @@ func NewNotLeader(g entry.GroupID, term uint64) *Message {
 	return &Message{Kind: MsgNotLeader, Group: g, Term: term}
 }
 
-// NewSubmit carries a submission. Its Result comes in a MsgResults or MsgDeliver.
+// NewSubmit carries a submission. The submission's Result arrives in a MsgResults or MsgDeliver.
 func NewSubmit(s *Submission) *Message {
 	return &Message{Kind: MsgSubmit, seq: s.seq, quorum: int64(s.Quorum), data: s.Ops, Settlements: s.Settlements, n: flagBits(s.weak, s.MayLinger, s.MayWait)}
 }
@@ -65,7 +66,7 @@ func NewCredit(id queue.ConsumerID, n int, written []entry.Range) *Message {
 	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, n: uint64(n), Ranges: written}
 }
 
-// Credit reads a MsgCredit.
+// Credit returns the number of deliveries in a MsgCredit.
 func (m *Message) Credit() int { return int(m.n) }
 
 // NewLimit sets the prefetch of a whole channel.
@@ -73,7 +74,7 @@ func NewLimit(id queue.ChannelID, prefetch uint32) *Message {
 	return &Message{Kind: MsgLimit, Channel: id, n: uint64(prefetch)}
 }
 
-// Prefetch reads a MsgLimit.
+// Prefetch returns the prefetch limit in a MsgLimit.
 func (m *Message) Prefetch() uint32 { return uint32(m.n) }
 
 // NewUnacked claims a channel's unacked messages that came from basic.get or from several consumers.

@@ -22,12 +22,12 @@ type assignments struct {
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
 //   - no locator: like "client-local", unless that group has many more queues than the emptiest group
 //
-// The default is a compromise. If the clients and the leader are on one broker, a message crosses the
-// network half as often. But if an application declares all its queues over a single connection, one
-// broker should not become the leader of all those queues.
+// The rule without a locator is a compromise. If the clients and the leader are on one broker, a
+// message crosses the network half as often. But if an application declares all its queues over a
+// single connection, one broker should not become the leader of all those queues.
 //
-// Two brokers that declare at the same time may choose the same group; asking the topology's leader
-// first would cost each declare a round trip. assign takes O(groups + pending declares) time.
+// Two brokers that declare at the same time may choose the same group. Preventing that would cost each
+// declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
 func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if queueargs.InMemory(q) {
 		return m.MemoryGroup(), func() {}
@@ -47,8 +47,8 @@ func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	}
 }
 
-// eachAssigned chooses a group for each durable queue and calls fn with it. Each choice takes the
-// earlier ones into account. REQUIRES: assignments is locked.
+// eachAssigned chooses a group for each durable queue, and calls fn with the queue and the group. Each
+// choice takes the earlier choices into account. REQUIRES: m.assignments is locked.
 func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range m.Layout.QueueGroups() {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// These names keep the table's rows short.
+// These aliases keep the rows of the table of metrics short.
 type (
 	totals     = figures.Totals
 	counters   = figures.Counters
@@ -30,7 +30,8 @@ type reading struct {
 	labels    []string
 	series    func(*snapshot, addSeries)
 	histogram func(*snapshot, *prometheus.Desc) prometheus.Metric
-	// aggregate, if set, returns a single value that replaces all the series at RabbitMQ's /metrics.
+	// aggregate, if set, returns a single value that replaces all the series at the RabbitMQ-compatible
+	// endpoint /metrics.
 	aggregate func(*snapshot) float64
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The headers of an idempotent producer: its name, and a sequence number that is unique among its
-// publishes. Package queue documents how duplicates are found.
+// An idempotent producer sends two headers: its name, and a sequence number that is unique among
+// the producer's publishes. Package queue documents how duplicates are found.
 const (
 	producerKey = "x-producer"
 	sequenceKey = "x-producer-sequence"
@@ -33,8 +33,9 @@ type PublishOptions struct {
 // ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
 // an error with the code 406. ParseHeaders allocates only for an error.
 //
-// An idempotent producer's publish needs a quorum of at least a majority. The reason is that its
-// sequence number may be too old to be accepted, which is known only once the publish is committed.
+// An idempotent producer's publish needs a quorum of at least a majority. The reason is that the
+// sequence number may be too old to be accepted, and the broker learns this only once the publish
+// is committed.
 func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOptions, err error) {
 	o.MinQuorum = replicate.QuorumLeader
 	if properties.Flags()&amqp.FlagHeaders == 0 {
@@ -101,7 +102,7 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 }
 
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
-// nothing for a publish without a producer. Below format level 1, the user name is empty.
+// nothing for a publish without a producer. Below format level 1, the caller must pass "" as the user.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
 	if o.Sequence == 0 {
 		return ops

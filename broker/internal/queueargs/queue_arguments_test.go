@@ -13,7 +13,7 @@ func TestAQueuesLocatorIsReadFromItsArguments(t *testing.T) {
 		{nil, "random"}: "random", {nil, "elsewhere"}: nil, {nil, int32(1)}: nil,
 	} {
 		if got := LeaderLocator(&topology.Queue{Arguments: amqp.Table{"x-queue-leader-locator": arguments[0], "x-queue-master-locator": arguments[1]}}); got != want {
-			t.Errorf("locators %v: got %v, want %v", arguments, got, want)
+			t.Errorf("with the leader and master locators %v, LeaderLocator = %v, want %v", arguments, got, want)
 		}
 	}
 }

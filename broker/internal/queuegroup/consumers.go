@@ -13,9 +13,9 @@ import (
 // sessionChannels is the leader's state for one gateway session. It holds the AMQP channels on that
 // session's broker that use the group.
 type sessionChannels struct {
-	// gateway changes when the session resumes.
+	// gateway is the gateway's session. This field changes when the session resumes.
 	gateway *gateway.Session
-	pending []queue.Delivery // sent at the end of the round
+	pending []queue.Delivery // deliveries to send at the end of the loop's round
 	open    map[queue.ChannelID]struct{}
 	// resuming holds the gateway's report for each channel that was open when the session began to
 	// resume. The map is nil unless the session is resuming.
@@ -44,10 +44,10 @@ type consumer struct {
 	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
-	// A detached consumer gets no deliveries. An expelled consumer was detached by the leader because
-	// its queue moves to another group (see Group.expel). The record of a detached consumer is kept while
-	// the consumer has unwritten messages. The record of an expelled consumer is also kept until its
-	// connection detaches the consumer.
+	// A detached consumer gets no deliveries. A consumer is "expelled" if the leader detached it
+	// because its queue is moving to another group (see Group.expel). The record of a detached consumer
+	// is kept while some of its messages are not yet written to the socket. The record of an expelled
+	// consumer is also kept until the client's connection detaches the consumer.
 	detached, expelled bool
 }
 
@@ -97,9 +97,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// attach adds a consumer. inFlight is the number of its deliveries not yet written to its socket.
-// The ranges list the messages that the consumer got from an earlier leader. For a no-ack consumer,
-// the set holds the unwritten messages that this leader already knows of.
+// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet written
+// to its socket. The ranges list the messages that the consumer got from an earlier leader. For a
+// no-ack consumer, the set holds those messages that this leader already knows to be unwritten.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -139,7 +139,8 @@ func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.forget(c)
 }
 
-// forget removes a detached consumer unless it is expelled or has unwritten messages.
+// forget removes a detached consumer, unless the consumer is expelled or some of its messages are not
+// yet written to the socket.
 func (g *Group) forget(c *consumer) {
 	if c.detached && !c.expelled && c.unwritten.Empty() {
 		g.consumers.remove(c)

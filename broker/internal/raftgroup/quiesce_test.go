@@ -50,7 +50,7 @@ func TestIdleLoopStopsTicking(t *testing.T) {
 		t.Errorf("the consensus got the calls %q, want no tick and no pause", u.consensus.calls)
 	}
 	if !u.BarrierPending() {
-		t.Error("the leader may deliver, although no mirror has confirmed it for 5 s")
+		t.Error("BarrierPending = false, want true: no mirror has confirmed the leadership for 5 s, so the leader must not deliver")
 	}
 }
 
@@ -72,9 +72,9 @@ func TestPendingWorkKeepsLoopTicking(t *testing.T) {
 	}
 }
 
-// Another broker may have been elected while the loop was quiescent. So a roused leader delivers
-// nothing and confirms no weak quorum until a majority confirms its leadership. This proof needs no
-// log entry.
+// Another broker may have been elected while the loop was quiescent. So after a leader is roused
+// (woken up), a majority must confirm its leadership. Until then it delivers nothing, and confirms no
+// publish whose ack quorum is below a majority. This proof of leadership needs no log entry.
 func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 	u, e := quiescentLoop(t)
 	u.consensus.confirms[atLeader] = 1

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The mirrors are asked once per round, and reads are answered in order.
+// The leader asks the mirrors once per round of its loop, and answers the reads in order.
 func TestReadsOfARoundShareAReadIndex(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	var told []int

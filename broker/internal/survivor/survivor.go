@@ -40,8 +40,8 @@ type Survivor struct {
 // Group describes the survivor's copy of a group.
 type Group struct {
 	ID uint32 `json:"id"`
-	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. Among
-	// the copies of several survivors, the one with the latest entry is the most complete.
+	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. If there
+	// are several survivors, the copy with the latest entry is the most complete.
 	Has   bool   `json:"has_copy"`
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
@@ -76,7 +76,7 @@ func Open(data, name string) (*Survivor, error) {
 	return s, nil
 }
 
-// Close unlocks the directory. Idempotent.
+// Close unlocks the directory. It is idempotent.
 func (s *Survivor) Close() error { return s.log.Close() }
 
 func (s *Survivor) readGroups() error {
@@ -176,7 +176,7 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
 			}
 		}
-		last = s.promises.Of(id) // If this broker once dropped a copy, start at that copy's last position. Otherwise raft would wait to catch up to it.
+		last = s.promises.Of(id) // If this broker once dropped a copy, start at that copy's last position. Otherwise raft would wait until the log reaches that position.
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
 		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state fu
 	return s.log.Checkpoint(id, at, raftgroup.WithMembers(replicate.Members{Voters: []uint64{s.layout.ID()}}, state))
 }
 
-// Lacks returns the groups in which another survivor of the same cluster is ahead of this one.
+// Lacks returns the groups in which another survivor of the same cluster is ahead of s.
 func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 	if other.ID != s.ID || other.Cluster != s.Cluster || len(other.Groups) != len(s.Groups) {
 		return nil, fmt.Errorf("%s belongs to another cluster, or knows different members or groups: %s", other.Broker, other.Cluster)

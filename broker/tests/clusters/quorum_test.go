@@ -26,7 +26,7 @@ func TestQuorumAllWaitsForStoppedBroker(t *testing.T) {
 	p.Publish("", "usual", "2")
 	p.ExpectAck(6) // This confirm doesn't wait for the earlier ones.
 
-	// Pending publishes keep waiting under the next leader, and are enqueued once.
+	// Pending publishes keep waiting under the next leader, and are enqueued only once.
 	c.Transfer(bt.FirstGroup, mirrors[0])
 	p.Publish("", "usual", "3")
 	p.ExpectAck(7)

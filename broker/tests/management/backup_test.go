@@ -132,7 +132,7 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	}
 	ranked := drainQueue(t, restored, "ranked")
 	if bodies := bodiesOf(ranked); !slices.Equal(bodies, []string{"2", "5", "1", "4", "0", "3"}) || !ranked[0].Redelivered {
-		t.Errorf(bt.BrokenPromise+"queue 'ranked' has %q, the first is redelivered: %v; want 2 5 1 4 0 3 and true", bodies, ranked[0].Redelivered)
+		t.Errorf(bt.BrokenPromise+"queue 'ranked' has the bodies %q, and Redelivered of the first message is %v; want 2 5 1 4 0 3 and true", bodies, ranked[0].Redelivered)
 	}
 	if all := drainQueue(t, restored, "full"); len(all) != 2 || !all[0].Redelivered {
 		t.Errorf(bt.BrokenPromise+"queue 'full' has %+v, want 2 messages, the first redelivered", all)
@@ -141,7 +141,7 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 		t.Errorf(bt.BrokenPromise+"queue 'aging' has %+v, want only the message 'to two'", all)
 	}
 
-	// Restore a single queue into the cluster that has the other queues.
+	// Restore a single queue into the cluster that already has the other queues.
 	one := bt.BackupOf(t, c.Brokers["b3"], "?vhost=%2f&queue=ranked")
 	if answer := bt.RestoreTo(t, target, "", one, 200); !strings.Contains(answer, `"messages":6,`) || !strings.Contains(answer, `"users":0,`) {
 		t.Errorf("restoring one queue answered %s, want 6 messages and no users", answer)
@@ -189,8 +189,8 @@ func TestConflictingRestoreChangesNothing(t *testing.T) {
 	}
 }
 
-// If a restore finds damage in the backup, it deletes the queues that it created. So the restore can
-// be retried with an intact file.
+// If a restore finds damage in the backup, the restore deletes the queues that it has created. So the
+// restore can be retried with an intact file.
 func TestFailedRestoreCanBeRetried(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1)
@@ -215,8 +215,9 @@ func TestFailedRestoreCanBeRetried(t *testing.T) {
 	}
 }
 
-// A fanout puts each message into two queues in one entry, and a consumer reads one queue in order.
-// So in any consistent state both queues end with the same message and have no gap.
+// A fanout exchange puts each message into two queues with a single log entry, and a consumer reads
+// one of the queues in order. So in any consistent state, both queues end with the same message and
+// have no gap.
 func TestBackupUnderLoadIsConsistent(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })

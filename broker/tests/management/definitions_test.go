@@ -126,7 +126,7 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 	}
 	bt.Request(t, c.Brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	c.Stop(names...)
-	c.Start(names...) // If the file is unchanged, a restart recreates only its transient objects.
+	c.Start(names...) // If the definitions file is unchanged, a restart recreates only the file's transient objects.
 	bt.Request(t, c.Brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	if ask("app:second", "GET", "queues/%2f/b", "", 200); has("a") {
 		t.Error("unchanged definitions were applied again")
@@ -154,6 +154,6 @@ func TestDefinitionsWithPoliciesOfNewerRabbitMQs(t *testing.T) {
 	"value":{"pattern":"q","definition":{"overflow":"reject-publish","queue-version":2,"target-group-size":3}}}]}`, 204)
 	const want = `{"consumer-timeout":9,"delivery-limit":-1,"overflow":"reject-publish","queue-version":2,"target-group-size":3}`
 	if got := bt.Request(t, b, bt.Guest, "GET", "queues/%2f/q?columns=effective_policy_definition", "", 200); !strings.Contains(got, want) {
-		t.Errorf("the queue has %s, want %s", got, want)
+		t.Errorf("the queue's effective policy is %s, want %s", got, want)
 	}
 }

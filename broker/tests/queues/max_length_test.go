@@ -56,7 +56,7 @@ func TestBehaviourMaxLengthCountsReadyMessages(t *testing.T) {
 	c.PublishConfirmed("q", bt.Texts("3 4")...)
 	d := bt.Next(t, c.Subscribe("dead"))
 	if string(d.Body) != "3" || bt.LastDeath(d) != "q maxlen 1" || d.Headers["x-first-death-reason"] != "maxlen" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want 3 with one maxlen death", d.Body, d.Headers)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want the body \"3\" and one death with the reason maxlen", d.Body, d.Headers)
 	}
 	// A requeued message counts as ready again. It is the oldest ready message, so it is dropped.
 	bt.Must(t, c.Cancel(first.ConsumerTag, false))
@@ -145,7 +145,7 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 	deliveries := c.Subscribe("dead")
 	for _, want := range []string{"b", "c"} {
 		if d := bt.Next(t, deliveries); string(d.Body) != want || bt.LastDeath(d) != "q maxlen 1" {
-			t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want %q with one maxlen death", d.Body, d.Headers, want)
+			t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want the body %q and one death with the reason maxlen", d.Body, d.Headers, want)
 		}
 	}
 	c.ExpectQueue("q", "a")
@@ -153,7 +153,8 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 }
 
 // If a full queue refuses a dead letter, the dead letter is lost, as with RabbitMQ's at-most-once
-// strategy. But if the full queue dead-letters the messages that it refuses, it forwards this one too.
+// strategy. But if the full queue dead-letters the messages that it refuses, it also forwards a
+// refused dead letter.
 func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -177,12 +178,12 @@ func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 		c.ExpectQueue(to, "a")
 	}
 	if d := bt.Next(t, c.Subscribe("last")); string(d.Body) != "b" || d.Headers["x-last-death-reason"] != "maxlen" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want b with the last reason maxlen", d.Body, d.Headers)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want the body \"b\" and maxlen as the last death's reason", d.Body, d.Headers)
 	}
 }
 
-// If a producer's publish is refused, none of its target queues gets the message. So the producer
-// may use the same sequence number again.
+// If a publish with a producer's sequence number is refused, none of the target queues gets the
+// message. So the producer may use the same sequence number again.
 func TestARejectedSequenceMayBePublishedAgain(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)

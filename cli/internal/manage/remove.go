@@ -16,7 +16,7 @@ import (
 func RemoveCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "remove",
-		Usage:     "remove a running or dead broker from the cluster for good",
+		Usage:     "permanently remove a running or dead broker from the cluster",
 		ArgsUsage: "BROKER",
 		Description: `The other brokers take over the groups that BROKER leads and its copies of the
 queues. BROKER then leaves the cluster and exits, and its data can no longer be

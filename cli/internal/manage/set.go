@@ -66,7 +66,7 @@ func set(c *cli.Context, things string, put func(*httpapi.ClusterSettings, int))
 		return err
 	}
 	if wanted.Groups > 0 {
-		wanted.Groups = max(n, len(v.Groups)-1) // Another command may have added more meanwhile.
+		wanted.Groups = max(n, len(v.Groups)-1) // Another command may have added more groups in the meantime.
 		return ui.Report(c, wanted, "there are %s", ui.Plural(wanted.Groups, "queue group"))
 	}
 	return ui.Report(c, wanted, "each queue group is on %s", ui.Plural(n, "broker"))

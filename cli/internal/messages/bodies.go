@@ -28,8 +28,8 @@ type bodies struct {
 	body  []byte
 	size  int // size of generated bodies; 0 if none are generated
 	count int64
-	lines <-chan line // nil without a reader
-	typed bool        // the input is a terminal
+	lines <-chan line // nil unless the bodies are lines of input
+	typed bool        // true if the input is a terminal
 	stop  context.CancelFunc
 	// warning describes a suspicious body that was published anyway.
 	warning string

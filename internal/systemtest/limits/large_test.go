@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// large lists workloads that are as large as real deployments. The broker must refuse nothing in them.
+// large lists workloads of the size of real deployments. The broker must not refuse any request in them.
 var large = []struct {
 	name string
 	make func(ctx context.Context, b *broker, closing *closers) error
@@ -53,7 +53,7 @@ func TestLarge(t *testing.T) {
 			took := time.Since(began)
 			passed, longest, failed := s.since()
 			if err = errors.Join(err, failed); err != nil || passed == 0 || longest > maxGap {
-				t.Errorf("bystander: %d messages, longest gap %v, error %v; want steady progress", passed, longest, err)
+				t.Errorf("the bystander (an unrelated client) passed %d messages, with a longest gap of %v and error %v; want steady progress", passed, longest, err)
 			}
 			t.Logf("set up in %v; the bystander passed %d messages, with a gap of at most %v; the broker uses %d MiB",
 				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
@@ -61,15 +61,15 @@ func TestLarge(t *testing.T) {
 			_ = inParallel(len(closing.list), func(i int) error { return closing.list[i].Close() })
 			passed, longest, failed = s.since()
 			if failed != nil || longest > maxGap {
-				t.Errorf("bystander while the connections closed: %d messages, longest gap %v, error %v; want steady progress", passed, longest, failed)
+				t.Errorf("while the connections closed, the bystander passed %d messages, with a longest gap of %v and error %v; want steady progress", passed, longest, failed)
 			}
 			t.Logf("closed the connections in %v; the bystander's gap was at most %v", time.Since(began).Round(time.Millisecond), longest.Round(time.Millisecond))
 		})
 	}
 }
 
-// each calls the function "do" n times. It spreads the calls over the given number of connections,
-// with the given number of channels on each.
+// each calls the callback n times. It spreads the calls over the given number of connections, with
+// the given number of channels on each connection.
 func each(b *broker, closing *closers, n, connections, channels int, do func(ch *amqp.Channel, i int) error) error {
 	return inParallel(connections, func(c int) error {
 		connection, err := b.dial()
@@ -126,7 +126,7 @@ func manyQueues(ctx context.Context, b *broker, closing *closers) error {
 	return through(ctx, b, closing, fmt.Sprint("q", queues-1))
 }
 
-// through publishes to a queue through its binding, and gets the message back.
+// through publishes to a queue through the queue's binding, and gets the message back.
 func through(ctx context.Context, b *broker, closing *closers, queue string) error {
 	connection, channel, err := b.channel()
 	if err != nil {

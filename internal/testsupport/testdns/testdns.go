@@ -77,7 +77,7 @@ func (s *Server) run() {
 	}
 }
 
-// answer returns the response to a query, or nil if text is not a valid query.
+// answer returns the response to a query, or nil if the given bytes are not a valid query.
 func (s *Server) answer(text []byte) []byte {
 	var p dnsmessage.Parser
 	header, err := p.Start(text)
