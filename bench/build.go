@@ -51,7 +51,7 @@ func buildOf(ctx context.Context, name, path string, others []Peer) (Peer, error
 	if _, err := exec.LookPath(binary); errors.Is(err, fs.ErrNotExist) {
 		return Peer{}, fmt.Errorf("bench: build %s=%s: there is no such file", name, path)
 	} else if err != nil {
-		// The error is not wrapped: an errno is also a net.Error, and would look like a broken connection.
+		// The error is not wrapped, because an errno is also a net.Error and would look like a broken connection.
 		return Peer{}, fmt.Errorf("bench: build %s=%s: not an executable file: %v", name, path, errors.Unwrap(err))
 	}
 	build := launch.MirrorMQ{Binary: binary, Label: name}

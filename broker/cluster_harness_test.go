@@ -26,7 +26,7 @@ type testCluster struct {
 	dropped sync.Map      // the set of raftLinks that lose their messages
 }
 
-// raftLink is the way of raft messages from one broker to another.
+// raftLink is the one-way path of raft messages from one broker to another.
 type raftLink struct{ from, to string }
 
 // newCluster prepares n brokers, but starts none.
@@ -92,8 +92,8 @@ func (c *testCluster) cut(name string) {
 	}
 }
 
-// dropRaftFrom makes the named brokers drop all raft messages from the broker "from". They still see
-// that the sender is alive.
+// dropRaftFrom makes the listed brokers drop all raft messages from the broker in the first argument.
+// They still see that the sender is alive.
 func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	for _, name := range names {
 		c.dropped.Store(raftLink{from, name}, true)
@@ -107,7 +107,8 @@ func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	}
 }
 
-// applied waits until the named brokers reach the applied index of the broker "from" in group g.
+// applied waits until the listed brokers have applied as many entries of group g as the broker in the
+// second argument.
 func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	c.T.Helper()
 	index := c.Brokers[from].Groups().Get(g).Applied()
@@ -144,7 +145,7 @@ func (c *testCluster) enter(name string) {
 	}
 }
 
-// changeMembers asks the broker "by" to change the cluster's members.
+// changeMembers asks the named broker to change the cluster's members.
 func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	c.T.Helper()
 	err := c.Brokers[by].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
@@ -157,8 +158,8 @@ func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	}
 }
 
-// moveQueue asks the broker "by" to relocate a queue, and waits until the former group has dropped
-// the queue.
+// moveQueue asks the broker in the first argument to relocate a queue, and waits until the former
+// group has dropped the queue.
 func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()
 	b := c.Brokers[by]

@@ -48,5 +48,6 @@ func TestVersionComesFromBuildInfo(t *testing.T) {
 	}
 }
 
-// Programs that were written for 0.1.0 use Version in constants.
+// Version must stay a constant, because programs written for version 0.1.0 use it in constant
+// expressions.
 const _ = "mirrormq " + Version

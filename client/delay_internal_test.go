@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A delay is rounded up to seven significant bits, which limits the number of waiting rooms.
+// A delay is rounded up to seven significant bits. This limits the number of waiting rooms, which
+// hold the delayed messages.
 func TestDelaysAreRoundedUp(t *testing.T) {
 	for _, c := range []struct{ delay, want time.Duration }{
 		{time.Nanosecond, time.Millisecond},

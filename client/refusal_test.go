@@ -46,8 +46,8 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 	}
 }
 
-// If a broker times out waiting for the other copies, it nacks a message that it may have stored. A
-// retry is safe only with the original sequence number.
+// If a broker times out waiting for the other copies, it nacks a message although it may have stored
+// that message. A retry is safe only with the original sequence number.
 func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 	parallel(t)
 	var came attempts
@@ -191,7 +191,7 @@ func TestConnectionCloseFailsNoMessage(t *testing.T) {
 	came.same(t, "good", 2)
 }
 
-// Input that would make the library or the broker close the connection is refused before it is
+// Input that would make the AMQP library or the broker close the connection is refused before it is
 // sent. Other publishes are not affected.
 func TestInvalidInputIsRefusedBeforeSending(t *testing.T) {
 	parallel(t)

@@ -30,9 +30,9 @@ type Config struct {
 	Timing Timing
 }
 
-// Timing holds an Elector's timeouts and intervals. If recent beats were late, LeaderTimeout grows
-// to three times the longest gap between them, but to at most three times its configured value.
-// JoinTimeout, PositionLifetime and CampaignStagger grow in proportion.
+// Timing holds an Elector's timeouts and intervals. If recent beats (the leader's heartbeats) were
+// late, LeaderTimeout grows to three times the longest gap between them, but never beyond three times
+// its configured value. JoinTimeout, PositionLifetime and CampaignStagger grow in proportion.
 type Timing struct {
 	// LeaderTimeout is how long a mirror waits for a beat before it opens an election round (see the
 	// package documentation). 300 ms by default.
@@ -46,8 +46,8 @@ type Timing struct {
 	// MinRound is the minimum time from the start of a round to a campaign. During that time, a dead
 	// leader's last entries may still arrive and change the mirrors' log positions. 5 ms by default.
 	MinRound time.Duration
-	// GatherTimeout is how long a round waits for living peers that do not answer. 50
-	// ms by default.
+	// GatherTimeout is how long a round waits for living peers that do not answer.
+	// 50 ms by default.
 	GatherTimeout time.Duration
 	// ResendInterval is how often a mirror in a round sends its position. 50 ms by
 	// default.
@@ -75,15 +75,16 @@ type Timing struct {
 	// TransferTimeout is how long a transfer of leadership may take before another
 	// mirror is tried. 300 ms by default.
 	TransferTimeout time.Duration
-	// FencedMirrorTimeout is how long a leader tolerates a mirror whose fence refuses the leader's term.
-	// The leader then transfers leadership, which raises the term past the fence. 1 s by default.
+	// FencedMirrorTimeout is how long a leader tolerates a mirror that refuses the leader's term because
+	// of a fence. After that time the leader transfers leadership, which raises the term past the fence.
+	// 1 s by default.
 	FencedMirrorTimeout time.Duration
 	// PreferredUptime is how long the preferred leader must have been alive and caught
 	// up before it is given leadership. 3 s by default.
 	PreferredUptime time.Duration
 	// BalanceCooldown is how long balancing (the transfer of leadership to preferred leaders) pauses
-	// after a promotion. It doubles each time the preferred broker is lost while leading, and resets
-	// after 32 cooldowns without such a loss. 10 s by default.
+	// after a promotion. The cooldown doubles each time the preferred broker is lost while leading, and
+	// resets after 32 cooldown periods without such a loss. 10 s by default.
 	BalanceCooldown time.Duration
 }
 

@@ -2,12 +2,12 @@ package elect
 
 import "time"
 
-// The elector of a quiescent (idle) group gets no input. The leader's beats mark the group as
-// quiescent and carry the position that all members have reached. On followers, these beats go to a
-// Watch, not to the elector.
+// The elector of a quiescent (idle) group gets no input. The leader's heartbeats (beats) mark the
+// group as quiescent and carry the log position that all members have reached. On followers, these
+// beats go to a Watch, not to the elector.
 
-// MayQuiesce reports whether the elector needs no ticks until its next input. On a follower, this
-// requires that the leader's beats mark the group as quiescent and carry this broker's position.
+// MayQuiesce reports whether the elector can do without ticks until its next input. On a follower,
+// the leader's beats must mark the group as quiescent and carry the same position as this broker has.
 func (e *Elector) MayQuiesce(now time.Time) bool {
 	if e.self < 0 || e.round != nil || e.pendingPromotion != nil || e.stopping || e.local.Missed != nil || e.isLeaderMissing(now, lateBeat) {
 		return false

@@ -16,7 +16,7 @@ const (
 	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
 )
 
-// spares are files of dropped segments, for new segments to overwrite.
+// spares holds the files of dropped segments, so that new segments can reuse and overwrite them.
 type spares struct {
 	dir   string
 	limit int64 // maximum file size; a file enlarged by a huge message is not kept
@@ -72,9 +72,9 @@ func (s *spares) bytes() (sum int64) {
 	return sum
 }
 
-// drop removes the files of segments, oldest first, or keeps them as spares. A spare can be taken
-// only once its old name is durably gone. If it were reused earlier, a power failure could restore
-// the old segment's name for a file that already holds another segment's bytes.
+// drop removes the files of segments, oldest first, or keeps them as spares. A spare can be reused
+// only once its rename is durable. If it were reused earlier, a power failure could restore the old
+// segment's name for a file that already holds another segment's bytes.
 func (s *spares) drop(files files, segments []*segment) error {
 	s.mu.Lock()
 	free := maxSpares - len(s.mu.free) // The number of free slots can't shrink, because only the compactor adds spares.

@@ -11,7 +11,8 @@ import (
 // refuse a publish.
 
 // openLimited is like Dispatcher.open, but returns nil unless the queue has a length limit. Such a
-// queue needs its dispatcher state early, because it can be too long before it ever has a consumer.
+// queue needs its dispatcher state early, because it can exceed the limit before its first consumer
+// arrives.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	if s := d.machine.find(q); s != nil && s.settings.limited() {
 		return d.open(q)
@@ -60,8 +61,8 @@ func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 	}
 }
 
-// dropHeads removes excess messages from the head of queues that are too long. It skips a queue
-// while a consumer could take the messages and is waiting only for a higher high-water mark.
+// dropHeads removes excess messages from the head of queues that are too long. It skips a queue while
+// a consumer could take the messages, and their delivery waits only for a higher high-water mark.
 func (d *Dispatcher) dropHeads() {
 	kept := d.overLength[:0]
 	left := maxRemovals
@@ -108,10 +109,11 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 	}
 }
 
-// AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
-// unacked count or capacity differs from the value in the log. A report is not worth an entry of its
-// own, so the caller adds the reports to a batch, ahead of the publishes. The caller must propose the
-// reports unless this broker stops leading. The cost is O(consumers) per such queue.
+// AppendUnackedReports appends a ReportUnacked op for each queue whose overflow mode refuses publishes,
+// if the queue's unacked count or its consumers' capacity differs from the value in the log. A report
+// is not worth an entry of its own, so the caller adds the reports to a batch, ahead of the publishes.
+// The caller must propose the reports unless this broker stops leading. The cost is O(consumers) per
+// such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {
 		dq.unackedChanged = false

@@ -9,23 +9,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// Settings is the configuration of a queue in the machine. The encoding is a list of
-// tagged fields; empty fields are not written. A release that doesn't know a tag keeps the field
-// and passes it on, so brokers that run different releases keep equal states.
+// Settings is the configuration of a queue in the state machine. The encoding is a list of tagged
+// fields; empty fields are not written. A broker that doesn't know a tag keeps the field and passes
+// it on, so brokers that run different releases keep equal states.
 type Settings struct {
 	Vhost     string // for diagnostics
 	Name      string // for diagnostics
 	AckQuorum string // "leader", a number, "majority" or "all"; empty for the broker's default
-	// Expires says that a message expires after MessageTTL, which is a whole number of
-	// milliseconds from 0 to maxTTL.
+	// Expires is true if messages expire after MessageTTL, which is a whole number of milliseconds
+	// from 0 to maxTTL.
 	Expires    bool
 	MessageTTL time.Duration
-	// LimitsDeliveries says that a message leaves the queue when it was requeued more than
+	// LimitsDeliveries is true if a message leaves the queue once it has been requeued more than
 	// DeliveryLimit times.
 	LimitsDeliveries bool
 	DeliveryLimit    uint32
-	// LimitsLength and LimitsBytes say that at most MaxLength messages, and MaxBytes
-	// bytes of bodies, may be ready. Overflow selects how the excess is handled.
+	// If LimitsLength is true, at most MaxLength messages may be ready. If LimitsBytes is true, their
+	// bodies may have at most MaxBytes bytes in total. Overflow selects how the excess is handled.
 	LimitsLength, LimitsBytes bool
 	MaxLength, MaxBytes       uint64
 	Overflow                  Overflow
@@ -34,7 +34,7 @@ type Settings struct {
 	// leader knows whether a queue is used.
 	UnusedFor    time.Duration
 	MaxPriority  uint8  // the highest priority of a message; 0: no priorities
-	SingleActive bool   // only one of its consumers at a time gets messages
+	SingleActive bool   // only one of the queue's consumers at a time gets messages
 	Extra        []byte // encoded fields with tags that this version doesn't know
 }
 

@@ -15,7 +15,7 @@ type fakeLog struct {
 	entries []Entry // entries[i] has index floor.Index+1+i; durable
 	state   *HardState
 
-	// machine and members are the state machine's state and the group's members at the floor.
+	// These two fields hold the state machine's state and the group's members as of the floor.
 	machine []Entry
 	members Members
 
@@ -101,7 +101,8 @@ func (l *fakeLog) sync(n int) {
 	}
 }
 
-// crash makes the oldest "kept" pending appends durable, and loses the others. It calls no callbacks.
+// crash makes the given number of pending appends durable, oldest first, and loses the others. It
+// calls no callbacks.
 func (l *fakeLog) crash(kept int) {
 	for ; kept > 0 && len(l.waiting) > 0; kept-- {
 		l.persist()

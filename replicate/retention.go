@@ -11,11 +11,11 @@ import (
 // need a snapshot. The index is only advice: a checkpoint beyond it is safe, but a lagging mirror then
 // needs a snapshot. RetainFrom costs O(members). The result depends on this member's role:
 //
-//	leader    the slowest member's match index, but at most RetainReachable bytes before the log's
-//	          end for a reachable member, and RetainUnreachable for any other; never beyond a
-//	          snapshot that is being sent
-//	follower  RetainFollower bytes before the log's end, because this member may lead next and
-//	          does not know the others' positions
+//   - A leader returns the slowest member's match index. But it retains at most RetainReachable bytes
+//     for a reachable member, and at most RetainUnreachable bytes for any other member. While a
+//     snapshot is being sent, the leader retains the entries after that snapshot.
+//   - A follower retains the last RetainFollower bytes of the log, because it may lead next and does
+//     not know the other members' positions.
 func (n *Node) RetainFrom() uint64 {
 	if n.err != nil || n.role != Leader {
 		return min(n.applied.Index, n.sizes.back(n.config.RetainFollower))
@@ -79,7 +79,7 @@ func (s *sizes) back(size uint64) uint64 {
 // raise discards samples below a floor.
 func (s *sizes) raise(floor uint64) {
 	i := sort.Search(len(s.samples), func(i int) bool { return s.samples[i].index >= floor })
-	if i > len(s.samples)/2 { // copy rarely, for amortized O(1) per sample
+	if i > len(s.samples)/2 { // Copy rarely, so that the amortized cost is O(1) per sample.
 		s.samples = append([]sizeSample(nil), s.samples[i:]...)
 	}
 }

@@ -95,8 +95,8 @@ func extent(all []series, of func(point) float64) (low, high float64) {
 	return low, high
 }
 
-// percentileChart plots latencies in ms against percentiles. Each additional nine (90, 99, 99.9)
-// gets the same width.
+// percentileChart plots latencies in ms against percentiles. The percentiles 90, 99, 99.9 and so on
+// are evenly spaced.
 func percentileChart(title string, all []series) chart {
 	if len(all) == 0 {
 		return chart{}

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 )
 
-// Idle is the resource use of idle brokers. The zero value means unknown.
+// Idle is the resource use of idle brokers. The zero value means that the use is unknown.
 type Idle struct {
 	// Measured is the length of the measurement, and CPU is the CPU time used during it.
 	Measured, CPU time.Duration

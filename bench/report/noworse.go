@@ -23,7 +23,7 @@ type bound struct {
 
 // allocationNoise is the tolerance for allocations per message. Most allocations happen once per log
 // entry, and the number of messages in an entry depends on timing. On a quiet machine, the medians
-// of two identical builds differ by 0.4 %, and single rounds by up to 3 %.
+// of two identical builds differ by 0.4 %, and the results of single rounds differ by up to 3 %.
 const allocationNoise = 0.02
 
 // These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little

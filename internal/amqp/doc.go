@@ -27,13 +27,13 @@
 //	t bool     b int8     B uint8    s int16    u uint16   I int32    i uint32
 //	l int64    L int64    f float32  d float64  D decimal (scale octet, int32)
 //	S long string         x long bytes          T seconds since 1970, 64 bits
-//	A array: a long with the number of bytes, then type and value of each element
+//	A array: its length in bytes (32 bits), then the type and value of each element
 //	F table    V nothing
 //
-// Slow-path methods are structs with Parse and Append (methods_gen.go, generated from the
-// specification's XML). The methods on the publish and deliver paths also have views, which are
-// structs whose fields alias the frame. These methods are encoded by Append functions that take byte
-// slices. The views and these functions don't allocate.
+// Methods that are not on a hot path are structs with Parse and Append (methods_gen.go, generated
+// from the specification's XML). The methods on the publish and deliver paths also have views: structs
+// whose fields point into the frame's bytes. These methods are encoded by Append functions that take
+// byte slices. The views and these functions don't allocate.
 //
 // Malformed input never causes a panic. It yields an *Error with the reply code for closing the
 // channel or connection. Encoding has preconditions instead of errors, because the broker checks all

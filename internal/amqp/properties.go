@@ -42,7 +42,7 @@ func (m *Properties) Parse(properties []byte) error {
 }
 
 // Append appends flags and values.
-// REQUIRES: short strings ≤ 255 bytes, headers that AppendTable accepts.
+// REQUIRES: short strings have at most 255 bytes, and AppendTable accepts the headers.
 func (m *Properties) Append(dst []byte) []byte {
 	flags := m.flags()
 	return m.append(binary.BigEndian.AppendUint16(dst, flags), flags)

@@ -42,8 +42,8 @@ type Reader struct {
 }
 
 // NewReader returns a Reader of r that accepts frames of up to maxFrame octets; 0 means no limit.
-// Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), the Reader accepts frames that are eight octets
-// longer, because a peer may leave the octets around the payload out of its count.
+// Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), the Reader accepts frames that exceed the limit by
+// up to eight octets, because a peer may not count the frame's header and end marker.
 //
 // The Reader may read a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and
 // Close work as usual.
@@ -70,8 +70,8 @@ func (r *Reader) SetMaxFrame(maxFrame uint32) {
 }
 
 // ProtocolHeader reads the client's protocol header. Call it before Next. Like RabbitMQ, it also
-// accepts the two AMQP 0-9 headers. It returns ErrProtocolHeader for any other header, and
-// otherwise the same errors as Next.
+// accepts the two AMQP 0-9 headers. It returns ErrProtocolHeader for any other header. If the read
+// fails, it returns the same errors as Next.
 func (r *Reader) ProtocolHeader() error {
 	for {
 		b := r.unread()
@@ -127,8 +127,8 @@ func (r *Reader) Buffered() bool {
 	return size > 0 || err != nil
 }
 
-// cutFrame parses the first frame in b. size is 0 if more bytes are needed. A bad frame header is
-// rejected as soon as its seven octets have arrived.
+// cutFrame parses the first frame in b. The returned size is 0 if more bytes are needed. A bad frame
+// header is rejected as soon as its seven octets have arrived.
 func cutFrame(b []byte, maxPayload uint32) (frame Frame, size int, err error) {
 	if len(b) < frameHeadSize {
 		return Frame{}, 0, nil

@@ -21,7 +21,7 @@ const Threshold = 300 * time.Millisecond
 type Detector struct {
 	now    func() time.Time
 	began  time.Time
-	seen   atomic.Int64  // when the process was last seen to run, as the time since New was called
+	seen   atomic.Int64  // when the process was last seen running, measured from the call of New
 	epoch  atomic.Uint32 // number of pauses
 	off    atomic.Bool   // see Suspend
 	paused chan struct{} // signalled after each pause

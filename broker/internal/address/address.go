@@ -67,10 +67,10 @@ func CheckJoin(listens string, join []string) error {
 	return nil
 }
 
-// MayLeadTo reports whether connections to a founder's configured address may still arrive at its
-// listener, through DNS or through NAT from another network. A founder is one of the cluster's
-// initial brokers. A broker that joined later needs no such check, because the address that it
-// registered is the listener's own address.
+// MayLeadTo reports whether connections to a founder's configured address may still arrive at the
+// founder's listener, through DNS or through NAT from another network. A founder is one of the
+// cluster's initial brokers. A broker that joined later needs no such check, because it registered
+// its listener's own address.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {

@@ -158,7 +158,7 @@ func (s *Server) checkConnections([]string) object {
 	return object{"connections": open, "limit": limit}
 }
 
-// checkCritical fails if groups would lose their majority without this broker.
+// checkCritical fails if any group would lose its majority without this broker.
 func (s *Server) checkCritical([]string) object {
 	name, up := s.self(), map[string]bool{}
 	for _, b := range s.brokers() {

@@ -19,14 +19,14 @@ var historySpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
 const (
 	// maxHistoryBytes limits the total size of all queues' histories. See the function trim.
 	maxHistoryBytes = 64 << 20
-	// maxPoints limits the samples in one window. maxNumbers limits the history values in one
-	// response.
+	// maxPoints limits the number of samples in one window. maxNumbers limits the number of history
+	// values in one response.
 	maxPoints  = 2000
 	maxNumbers = 1_000_000
 )
 
 // historyRow stores a queueSample: its counters, its ready and unacked counts, and a stale flag.
-// A sample is stale if the queue's leader did not answer, so that the counters are the last known ones.
+// A sample is stale if the queue's leader did not answer. Such a sample repeats the last known counters.
 type historyRow [staleColumn + 1]uint64
 
 const staleColumn = 13
@@ -150,7 +150,7 @@ type point struct {
 	queueSample
 }
 
-// A recent value holds the rate of a queue or of the broker, and the requested part of its history.
+// recent holds the current rates of a queue or of the broker, and the requested part of its history.
 type recent struct {
 	rate[queueSample]
 	lengths, counted []point
@@ -249,7 +249,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 }
 
 // detailed combines a rate with its samples and their averages. It ignores decreases of a counter,
-// because a counter restarts when its queue is deleted and declared again.
+// because a counter starts again from zero when its queue is deleted and declared again.
 func detailed(rate httpapi.Rate, points []point, isCounter bool, get func(*queueSample) uint64) httpapi.Details {
 	d := httpapi.Details{Rate: rate}
 	if len(points) == 0 {

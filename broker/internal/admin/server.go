@@ -34,8 +34,8 @@ type Config struct {
 	// Token is a secret that gives administrator rights to a client on this machine. Such a client
 	// needs no user account. "" disables the token.
 	Token string
-	// Prove is the handler through which the command-line tool verifies the broker's identity before
-	// the tool sends the Token. Prove may be nil.
+	// Prove is the handler through which the command-line tool verifies the broker's identity, before
+	// the tool sends the Token. It may be nil.
 	Prove http.HandlerFunc
 	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
@@ -157,8 +157,8 @@ func (s *Server) serve(server *http.Server, l net.Listener) {
 	})
 }
 
-// Close stops accepting connections, waits for requests in flight until ctx ends, and then aborts
-// them. It also waits for the Server's goroutines. Close is idempotent.
+// Close stops accepting connections and waits for the requests in flight. When ctx ends, it aborts the
+// remaining requests. It also waits for the Server's goroutines. Close is idempotent.
 func (s *Server) Close(ctx context.Context) error {
 	var err error
 	for _, server := range append(s.open, s.http) {

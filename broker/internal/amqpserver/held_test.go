@@ -118,7 +118,8 @@ func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 	}
 }
 
-// partOf returns the frames of an unfinished publish. "part" is the number of body bytes included.
+// partOf returns the frames of an unfinished publish. The last argument is the number of body bytes
+// that the frames include.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))
 }
@@ -133,8 +134,8 @@ func running(s *Server) (n int) {
 	return n
 }
 
-// Regression test: an honest publisher of a large message was closed when many other clients each
-// held a little memory.
+// Regression test: the broker closed the connection of a well-behaved publisher of a large message
+// when many other clients each held a little memory.
 func TestLargeMessageWithReservationIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, g := newHoldingServer(t, 200_000)

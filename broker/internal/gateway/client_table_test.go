@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Allocations are a proxy for work here: listing all pending calls would allocate more as their
-// number grows.
+// The test uses allocations as a measure of work: if CloseChannel listed all pending calls, it would
+// allocate more as their number grows.
 func TestCloseChannelCostIsIndependentOfChannelCount(t *testing.T) {
 	allocations := func(channels int) float64 {
 		u := newClientUnderTest(t, 1)

@@ -46,7 +46,7 @@ type expiredLease struct{ raftgroup.Consensus }
 
 func (expiredLease) HoldsLease() bool { return false }
 
-// While a barrier is pending, another broker may be the leader.
+// While a barrier (an entry whose commit proves leadership) is pending, another broker may be the leader.
 func TestNothingIsDeliveredWhileABarrierIsPending(t *testing.T) {
 	l := newTestLoop(time.Now)
 	srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
@@ -243,7 +243,8 @@ func TestRecoveryWaitsForUnreachedBroker(t *testing.T) {
 	wait(0, false)
 }
 
-// Regression test: NeverReached and Living both missed a broker that was first reached just as recovery began.
+// Regression test: if a broker was first reached just as recovery began, neither NeverReached nor
+// Living listed it.
 func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 	met := false
 	of := func(when bool) []string {

@@ -20,7 +20,8 @@ import (
 // A queue is relocated to another group in five steps. The package "relocation" performs step 5.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
-//  2. Each broker announces when its clients' earlier publishes have reached the old group (flush).
+//  2. Each broker waits until its clients' earlier publishes have reached the old group, and
+//     announces that. This step is called the flush.
 //  3. The new group adopts the queue, with all its state except the messages.
 //  4. The topology records the new group. Publishers and consumers switch to it.
 //  5. The existing messages are carried to the new group.
@@ -28,8 +29,8 @@ import (
 // If the broker that relocates the queue fails, the topology's leader undoes step 1.
 
 const (
-	// holdTime is the timeout for steps 1 to 4, during which publishers wait. If they have waited for
-	// releaseAfter, the topology's leader lets them continue.
+	// holdTime is the timeout for steps 1 to 4, during which publishers wait. If the publishers have
+	// waited as long as releaseAfter, the topology's leader lets them continue.
 	holdTime     = 2 * time.Second
 	releaseAfter = 5 * time.Second
 )
@@ -48,9 +49,10 @@ var (
 type relocations struct {
 	// count is the number of applied entries that have changed the groups of queues.
 	count atomic.Uint64
-	// unflushed lists the index of each such entry while publishes to the old groups may be in flight.
+	// unflushed lists the indexes of those entries, for as long as publishes to the old groups may be
+	// in flight.
 	unflushed []uint64
-	// The map "held" records when the topology's leader first saw each queue in the held state (step 1).
+	// held records when the topology's leader first saw each queue in the held state (step 1).
 	held map[entry.QueueID]time.Time
 }
 
@@ -69,7 +71,7 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	r.quorums.change(now, before)
 	count := r.relocations.count.Add(1)
 	r.relocations.unflushed = append(r.relocations.unflushed, index)
-	queues = slices.Clone(queues) // The effects reuse this slice.
+	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
 	r.store.Spawn(func() {
 		r.store.flush(count, queues)
 		r.loop.Call(func() {
@@ -99,10 +101,10 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have those publishes: a publish that is resent after the relocation is confirmed
-		// like the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
-		// times out and starts again. Without the timeout, the wait would keep all later submissions in
-		// memory.
+		// Every copy must have those publishes, because a publish that is resent after the relocation is
+		// confirmed like the original, whatever quorum it asks for. A copy may be down for a long time,
+		// so the wait times out and starts again. Without the timeout, the wait would keep all later
+		// submissions in memory.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -128,8 +130,8 @@ func differences(before, now *topology.State) (relocated []topology.RelocatedQue
 	return relocated
 }
 
-// releaseHeld releases the publishers of queues that have been held for releaseAfter. The broker
-// that was relocating those queues has presumably failed.
+// releaseHeld lets the publishers of a queue continue once the queue has been held as long as
+// releaseAfter. The broker that was relocating the queue has presumably failed.
 func (r *replica) releaseHeld() {
 	relocating := r.mu.state.Relocating()
 	if r.loop.Term() == 0 || len(relocating) == 0 {
@@ -231,7 +233,7 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 }
 
 // adopt makes the destination group adopt held queues (step 3). It first waits until all brokers have
-// flushed (step 2) up to the given index, which belongs to the entry that marked the queues as held.
+// flushed (step 2) up to the given index, which is the index of the entry that recorded step 1.
 func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID, since, number uint64) (adopted []entry.QueueID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -245,7 +247,8 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	}
 	adopted = slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(missing, id) })
 	next := m.Gateways.Get(to)
-	// Drop any remnant from an earlier time when the destination group had the queue. A remnant has no messages.
+	// The destination group may have had the queue before. Drop any remnant of the queue from that time.
+	// A remnant has no messages.
 	left, err := next.CountNow(ctx, adopted)
 	if err != nil {
 		return nil, err
@@ -271,7 +274,7 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 	defer cancel()
 	released, _, err := m.setHome(ctx, ids, held, topology.Home{Group: held.Group})
 	if err != nil {
-		return nil // The topology's leader will release the queues, and Sweep removes them from the group that adopted them.
+		return nil // The topology's leader will release the queues, and Sweep will remove them from the group that adopted them.
 	}
 	ops := raftgroup.TakeOps()
 	m.View(func(s *topology.State) {
@@ -289,8 +292,8 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 	return relocated
 }
 
-// awaitFlushed waits until local publishes from before the entry at index have reached their
-// groups.
+// awaitFlushed waits until the local publishes that were routed before the entry at the given index
+// have reached their groups.
 func (r *replica) awaitFlushed(ctx context.Context, index uint64) bool {
 	for ctx.Err() == nil {
 		flushed, err := raftgroup.Ask(ctx, r.loop, func() bool { return len(r.relocations.unflushed) == 0 || r.relocations.unflushed[0] > index })

@@ -19,7 +19,8 @@ type closingChannel struct {
 	gone []*consumer // set by removeChannels
 }
 
-// closeChannel schedules a close: the next call of finishClosing closes the channel and calls done.
+// closeChannel schedules a close: the next call of finishClosing closes the channel and runs the
+// callback.
 func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
 	g.closing = append(g.closing, closingChannel{id: channel, done: done})
 }
@@ -33,9 +34,10 @@ func (g *Group) finishClosing() {
 	}
 }
 
-// Release removes the channels and consumers of a gateway whose broker is gone. A single entry
+// Release removes the channels and consumers of a gateway whose broker is gone. One log entry both
 // requeues their messages and removes the gateway's session from the log. So if another consumer gets
-// one of the messages, every later leader knows that the session was dropped.
+// one of the messages, that entry is committed, and every later leader knows that the session was
+// dropped.
 func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {

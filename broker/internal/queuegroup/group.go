@@ -24,7 +24,8 @@ type Group struct {
 	// The entries that no message needs any more. They are dropped after the current round of the loop.
 	released []uint64
 	holds    holds
-	// retained is set once the entries that were released before a restart have been dropped.
+	// retained is set after a restart, once the group has dropped the entries that it released before
+	// that restart.
 	retained  bool
 	traffic   map[entry.QueueID]*gateway.QueueTraffic
 	inherited map[entry.QueueID]inheritedTotals // nil at a mirror

@@ -2,8 +2,8 @@ package raftgroup
 
 import "sync"
 
-// MaxPooledOps is the capacity in bytes of the largest buffer that the pool takes back. It keeps a
-// rare large message from staying in the pool.
+// MaxPooledOps is the capacity in bytes of the largest buffer that the pool takes back. This limit
+// prevents the buffer of a rare large message from staying in the pool.
 const MaxPooledOps = 1 << 20
 
 var opsPool = sync.Pool{New: func() any { return new([]byte) }}

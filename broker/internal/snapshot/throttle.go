@@ -20,9 +20,9 @@ const (
 	// maxBurst is how long unused tokens accumulate. It is longer than a tick, because raft asks for
 	// tokens at each tick.
 	maxBurst = 2 * raftgroup.TickInterval
-	// idleTime is how long after the last commit the throttle is lifted. By then either no client is
-	// active, or commits are waiting for the throttled mirror itself. Most disk stalls are shorter
-	// than idleTime, so they don't lift the throttle.
+	// idleTime is the time without commits after which the throttle is lifted. After that long, either no
+	// client is active, or commits are waiting for the throttled mirror itself. Most disk stalls are
+	// shorter than idleTime, so they don't lift the throttle.
 	idleTime = 500 * time.Millisecond
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// localBrokers is a running cluster command.
+// localBrokers is a running "mirrormq cluster" command.
 type localBrokers struct {
 	*clitest.Process
 	amqp, http map[string]string // URLs by broker name
@@ -114,7 +114,7 @@ func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 	counted := regexp.MustCompile(`/ +q +classic +running +2 +0 `)
 	for name, api := range l.http {
 		if r := clitest.Run(t, "", "queues", "--api", api).Want(t, exit.OK); !counted.MatchString(r.Stdout) {
-			t.Errorf("the command queues at broker %s printed %s, want a match for %v", name, r.Stdout, counted)
+			t.Errorf("the command \"queues\" at broker %s printed %s, want a match for %v", name, r.Stdout, counted)
 		}
 	}
 

@@ -31,8 +31,8 @@ func IsControl(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069
 }
 
-// Visible escapes control characters as \u001b, which is also valid in JSON, and invalid UTF-8
-// bytes as \x9b. It keeps line endings.
+// Visible escapes control characters in the form \u001b, which is also valid in JSON. It escapes
+// invalid UTF-8 bytes in the form \x9b. It keeps line endings.
 func Visible(text string) string {
 	if strings.IndexFunc(text, func(r rune) bool { return IsControl(r) && r != '\n' || r == utf8.RuneError }) < 0 {
 		return text
