@@ -59,8 +59,8 @@ func (p *simProcess) knows(id entry.QueueID) (known bool) {
 	return known
 }
 
-// done makes clients consume the remaining messages. It returns a description of unfinished work, or
-// "" if there is none.
+// done makes clients consume the remaining messages. It returns a description of the unfinished
+// work, or "" if all work is finished.
 func (s *simulation) done() string {
 	for i, q := range s.queues {
 		p := s.brokers[i%len(s.brokers)].process

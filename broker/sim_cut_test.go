@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// With one link cut, the clients of all brokers keep working, because leadership moves to a broker
-// that still reaches all others.
+// When one link is cut, the clients of all brokers keep working, because leadership moves to a broker
+// that still reaches all other brokers.
 func TestOneCutLinkStopsNoClient(t *testing.T) {
 	for seed := range uint64(2) {
 		plan := simPlan{
@@ -33,7 +33,7 @@ func TestOneCutLinkStopsNoClient(t *testing.T) {
 	}
 }
 
-// playCut cuts a link for a while and restores it. It prefers a link to a group's leader.
+// playCut cuts a link for a while and then restores it. One end of the link is the leader of group 1.
 func (s *simulation) playCut() {
 	const (
 		stands = 1500 * time.Millisecond // how long clients may stall

@@ -14,9 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simProducer is an idempotent producer. When its connection breaks or confirms nothing for too
+// simProducer is an idempotent producer. When its connection breaks, or no confirm arrives for too
 // long, it republishes all unconfirmed messages through another broker. The first broker may still
-// submit its copies later.
+// submit the earlier copies of those messages afterwards.
 type simProducer struct {
 	s           *simulation
 	name        string
@@ -29,7 +29,8 @@ type simProducer struct {
 	unconfirmed []simNumbered
 }
 
-// user returns the producer's user. Half of the runs use "", as brokers do below format level 1.
+// user returns the producer's user name. In half of the runs the name is empty, because brokers below
+// format level 1 record no user.
 func (c *simProducer) user() string {
 	if c.s.seed%2 == 0 {
 		return ""
@@ -47,8 +48,8 @@ type simNumbered struct {
 	size   int // bytes of padding after the body
 }
 
-// simConnection is a producer's connection to a broker. The broker reads from it in order and with
-// delays, and goes on reading after the producer has abandoned the connection.
+// simConnection is a producer's connection to a broker. The broker reads the publishes in order, but
+// with delays. It goes on reading after the producer has abandoned the connection.
 type simConnection struct {
 	of   *simProducer
 	p    *simProcess
@@ -126,11 +127,11 @@ func (c *simProducer) connect() {
 
 func (c *simProducer) publish() {
 	s := c.s
-	// Only the commit shows whether a publish is a duplicate, so the quorum is at least a majority.
+	// A duplicate is detected only when its entry is committed, so the ack quorum is at least a majority.
 	quorum := c.connection.p.broker.metadata.AckQuorums().Stronger(s.plan.quorums[s.random.IntN(len(s.plan.quorums))], replicate.QuorumMajority)
 	first, most := len(c.unconfirmed), 2
 	if s.plan.rehomes > 0 {
-		most = 1 // Otherwise the queues could be in different groups when the message is republished.
+		most = 1 // With two queues, a relocation could put them in different groups before the message is republished.
 	}
 	queues, group := c.connection.p.draw(most)
 	if len(queues) == 0 {

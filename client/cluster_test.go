@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
 
-// buildDir holds the program that build has made, if any. TestMain removes it.
+// buildDir holds the mirrormq binary, once a test has built it. TestMain removes the directory.
 var buildDir string
 
 // build returns the path of mirrormq, which is built once for all tests.
@@ -79,8 +79,8 @@ func TestRetryAfterLostMajorityStoresMessageOnce(t *testing.T) {
 	}
 }
 
-// A client that is given one of three brokers learns of the other two, and survives the loss of
-// each broker in turn.
+// A client knows the address of only one of three brokers. It learns the other two addresses, and
+// survives the loss of each broker in turn.
 func TestClientFailsOverToAdvertisedBrokers(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t)

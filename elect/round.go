@@ -16,7 +16,7 @@ type round struct {
 	// round.message is the last position message that this broker sent, and sentAt is when it was sent.
 	sentAt  time.Time
 	message Message
-	// rankedAt is when round.best became the first broker of a complete ranking, or zero.
+	// rankedAt is when the broker in round.best took first place in a complete ranking, or zero.
 	rankedAt time.Time
 	best     string
 	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
@@ -35,10 +35,10 @@ type campaign struct {
 }
 
 const (
-	// minResend is how soon a position is sent again after it changed.
+	// minResend is the minimum delay before a broker sends its changed position again.
 	minResend = time.Millisecond
 	// slowResendAfter is the age at which a round cuts its resend rate to a quarter. If a round lasts
-	// that long, most brokers are unreachable or still hear the leader.
+	// that long, most brokers are unreachable or still receive heartbeats from the leader.
 	slowResendAfter = 2 * time.Second
 	// maxVoteDoublings bounds how often Timing.VoteTimeout doubles.
 	maxVoteDoublings = 3
@@ -60,15 +60,15 @@ func (e *Elector) openRound(now time.Time, number uint64) {
 	}
 }
 
-// receivePosition handles the position of another mirror. The position is kept even if this broker
-// still hears the leader, because this broker may lose the leader a moment later.
+// receivePosition handles the log position of another mirror. The position is kept even if this
+// broker is still in contact with the leader, because it may lose that contact a moment later.
 func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	if e.round != nil && v.round == m.Round && !v.positionAt.IsZero() {
 		e.timeout.observe(now.Sub(v.positionAt), e.config.Timing.LeaderTimeout)
 	}
 	first := v.round != m.Round || v.positionAt.IsZero() || now.Sub(v.positionAt) > e.positionLifetime()
 	if !first && (v.fenced && !m.Fenced || m.Term < v.term) {
-		return // The message is stale, because a fence is never removed and a term never decreases.
+		return // The message is stale: it shows no fence or a lower term, but fences stay and terms only grow.
 	}
 	if m.Fenced && (!v.fenced || v.round != m.Round) {
 		v.fencedSince = now
@@ -97,7 +97,7 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	}
 }
 
-// sendLeaderAlive objects to a round: this broker hears the leader.
+// sendLeaderAlive objects to a round, because this broker is still in contact with the leader.
 func (e *Elector) sendLeaderAlive(to string, number uint64) {
 	e.send(to, Message{Kind: LeaderAlive, Term: e.leader.term, Round: number, Name: e.leader.name})
 }
@@ -108,8 +108,8 @@ func (e *Elector) renumber(number uint64) {
 }
 
 // needsFences reports whether an ack quorum below the majority is in use, as far as this broker or
-// another broker in its round knows. The round then needs fenced positions, which come from mirrors
-// that durably refuse the old leader.
+// another broker in its round knows. Such a round needs fenced positions. A position is fenced if its
+// mirror has recorded on disk that it refuses the old leader.
 func (e *Elector) needsFences() bool {
 	if n := e.local.SmallestQuorum; 1 < n && n < e.majority() {
 		return true
@@ -120,12 +120,12 @@ func (e *Elector) needsFences() bool {
 	return slices.ContainsFunc(e.voters, func(v voter) bool { return v.needsFences && v.round == e.round.number && !v.positionAt.IsZero() })
 }
 
-// fencesNeeded returns how many fenced positions make a promotion clean, which means that it loses
-// no confirmed message. The mirrors that report them must overlap with every ack quorum.
+// fencesNeeded returns how many fenced positions make a promotion clean. A clean promotion loses no
+// confirmed message. For that, the fenced mirrors must overlap with every possible ack quorum.
 func (e *Elector) fencesNeeded() int {
 	n := e.local.SmallestQuorum
 	if n <= 1 || n >= e.majority() {
-		n = 2 // Only another broker knows the quorum, so assume the smallest one that needs fences.
+		n = 2 // Only another broker knows the ack quorum, so assume the smallest quorum that needs fences.
 	}
 	return len(e.voters) - n + 1
 }
@@ -157,7 +157,7 @@ func (e *Elector) isInRound(now time.Time, v *voter) bool {
 	return !v.positionAt.IsZero() && v.round == e.round.number && now.Sub(v.positionAt) <= e.positionLifetime()
 }
 
-// positionLifetime returns Timing.PositionLifetime, stretched if beats come late.
+// positionLifetime returns Timing.PositionLifetime, lengthened if the leader's heartbeats come late.
 func (e *Elector) positionLifetime() time.Duration {
 	return e.timeout.scale(e.config.Timing.PositionLifetime, e.config.Timing.LeaderTimeout)
 }
@@ -173,7 +173,7 @@ func (e *Elector) voteTimeout() time.Duration {
 // REQUIRES: round != nil.
 func (e *Elector) decide(now time.Time) {
 	if e.local.Role == Follower && e.local.Leader != "" {
-		e.local.Leader = "" // It stays empty until SetState reports a leader.
+		e.local.Leader = "" // The field stays empty until SetState reports a leader.
 		e.act(Action{Kind: ForgetLeader})
 	}
 	e.renumberIfPassed(now)
@@ -204,8 +204,8 @@ func (e *Elector) decide(now time.Time) {
 // refuseOldLeader stops listening to the old leader once a majority agrees that the leader is lost.
 //
 // If the round needs fenced positions, the refusal is a permanent Fence. Otherwise the refusal ends
-// when the round loses its majority. Such a temporary refusal only protects the election from a
-// leader that still sends heartbeats and appends although its disk hangs.
+// when the round loses its majority. The only purpose of this temporary refusal is to protect the
+// election from a leader whose disk hangs, but which still sends heartbeats and entries.
 func (e *Elector) refuseOldLeader(majority, needsFences bool) {
 	e.refusedBelow = e.fenceTerm
 	switch {
@@ -236,8 +236,8 @@ func (e *Elector) renumberIfPassed(now time.Time) {
 	}
 }
 
-// positionsGathered reports whether every living peer has answered, or had
-// GatherTimeout to do so.
+// positionsGathered reports whether every living peer has answered, or whether GatherTimeout has
+// passed.
 func (e *Elector) positionsGathered(now time.Time) bool {
 	switch age := now.Sub(e.round.opened); {
 	case age < e.config.Timing.MinRound:
@@ -255,8 +255,9 @@ func (e *Elector) positionsGathered(now time.Time) bool {
 	return true
 }
 
-// rankedPositions ranks the mirrors in this round, best first. Unfit mirrors come last. Apart from
-// that, mirrors are ordered by position, and then by their order in Config.Voters.
+// rankedPositions ranks the mirrors in this round, best first. Unfit mirrors, which are stopping or
+// have a hanging log, come last. Apart from that, mirrors are ordered by position, and then by their
+// order in Config.Voters.
 func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 	ranked := make([]MirrorPosition, 0, len(e.voters))
 	for i := range e.voters {
@@ -280,9 +281,9 @@ func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 	return ranked
 }
 
-// fencedPositions returns the fenced entries of a ranking, by position and then by preference. Unfit
-// mirrors do not rank last here. If a message was confirmed at an ack quorum below the majority, an
-// unfit mirror may have its only copy, and skipping that mirror would lose the message.
+// fencedPositions returns the fenced positions of a ranking, highest first. Equal positions keep their
+// order. Unfit mirrors do not rank last here: if a message was confirmed at an ack quorum below the
+// majority, an unfit mirror may have the only copy, and skipping that mirror would lose the message.
 func fencedPositions(ranked []MirrorPosition) []MirrorPosition {
 	fenced := slices.DeleteFunc(slices.Clone(ranked), func(s MirrorPosition) bool { return !s.Fenced })
 	slices.SortStableFunc(fenced, func(a, b MirrorPosition) int { return b.Position.Compare(a.Position) })
@@ -304,8 +305,8 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
 		// A stopping broker leaves the campaign to a fit mirror. If all mirrors are unfit, one of them must
-		// lead anyway, because stopping brokers need a leader until they have stopped. That mirror transfers
-		// leadership when it can.
+		// lead anyway, because stopping brokers need a leader until they have stopped. The unfit leader
+		// transfers its leadership as soon as it can.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),
 		now.Before(e.round.nextCampaign):
@@ -316,7 +317,7 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	term := uint64(0)
 	if needsFences {
 		if term = e.round.number; e.local.Term >= term {
-			return // renumberIfPassed raises the number soon.
+			return // renumberIfPassed will soon raise the round's number.
 		}
 	}
 	e.lastCampaign = campaign{round: e.round.number, clean: clean, positions: ranked}

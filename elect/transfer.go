@@ -24,15 +24,15 @@ type announcedTransfer struct {
 const transferReasonTTL = 2 * time.Second
 
 // HandOver begins a planned stop of this broker. If the broker leads the group, leadership goes to
-// the most caught-up living mirror, or to the next mirror if that transfer fails. From then on, this
-// broker campaigns only as a last resort, and tells the others not to transfer leadership to it. The
-// owner keeps calling Tick until HandedOver is true, or until the owner has waited long enough.
+// the living mirror that is most up to date, or to the next mirror if that transfer fails. From then
+// on, this broker campaigns only as a last resort, and tells the others not to transfer leadership to
+// it. The caller keeps calling Tick until HandedOver is true, or until the caller has waited long enough.
 func (e *Elector) HandOver(now time.Time) {
 	e.stopping = true
 	e.step(now)
 }
 
-// HandedOver reports whether this broker does not lead the group.
+// HandedOver returns true if this broker does not lead the group.
 func (e *Elector) HandedOver() bool { return !e.Leads() }
 
 // HasSuccessors reports whether another voter is reachable and not stopping, and so could take
@@ -43,8 +43,8 @@ func (e *Elector) HasSuccessors() bool {
 	})
 }
 
-// TransferTo transfers leadership to the named broker, at an operator's request. Balancing is then
-// off for the group until its leader changes for another reason.
+// TransferTo transfers leadership to the named broker, at an operator's request. Automatic balancing
+// of leadership is then off for the group, until its leader changes for another reason.
 //
 // Errors: ErrTransfer if this broker does not lead, or the named broker cannot take over.
 func (e *Elector) TransferTo(now time.Time, name string) error {
@@ -52,9 +52,9 @@ func (e *Elector) TransferTo(now time.Time, name string) error {
 }
 
 // PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
-// or must stop leading. Among the brokers that can take over, it picks the one that the most brokers
-// can reach. In a tie, the first in the list wins. Unlike TransferTo, PassOn does not turn off
-// balancing.
+// or must stop leading. Among the brokers that can take over, PassOn picks the one that is reachable
+// from the most brokers. In a tie, the first in the list wins. Unlike TransferTo, PassOn does not turn
+// off balancing.
 func (e *Elector) PassOn(now time.Time, names []string) {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(e.local.Missed[a], e.local.Missed[b]) })
@@ -101,9 +101,9 @@ func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 }
 
 // actAsLeader performs a leader's periodic checks. It transfers leadership if this broker is
-// stopping, if a mirror is stuck (see hasStuckMirror), or if another voter is reachable for more
-// brokers than this broker is. In all other cases it checks whether a preferred broker should lead
-// (see balance).
+// stopping, if a mirror is stuck (see hasStuckMirror), or if more brokers can reach another voter than
+// can reach this broker. In all other cases it checks whether a preferred broker should lead (see
+// Elector.balance).
 func (e *Elector) actAsLeader(now time.Time) {
 	if !e.transferring.at.IsZero() && e.transferring.term == e.local.Term && now.Sub(e.transferring.at) < e.config.Timing.TransferTimeout {
 		return
@@ -129,9 +129,9 @@ func (e *Elector) actAsLeader(now time.Time) {
 	}
 }
 
-// successor returns the best mirror that can take over leadership, or nil. Its criteria, in order of
-// priority, are that a mirror was not tried recently, is reached by the most brokers, is the most
-// caught up, and comes first in Config.Voters.
+// successor returns the best mirror that can take over leadership, or nil. It prefers a mirror that
+// was not tried recently. Next it prefers the mirror that the most brokers can reach, then the one that
+// is most up to date, and finally the one that comes first in Config.Voters.
 func (e *Elector) successor(now time.Time) *voter {
 	var best *voter
 	for i := range e.voters {
@@ -155,8 +155,8 @@ func (e *Elector) isBetterSuccessor(now time.Time, v, than *voter) bool {
 	return v.match > than.match
 }
 
-// activeLifetime is how long a report that a mirror is active stays valid. It bridges the gap after
-// each election timeout, when raft clears its activity flags.
+// activeLifetime is how long a mirror counts as active after raft has reported it as active. This
+// bridges the gap after each election timeout, when raft clears its activity flags.
 const activeLifetime = 500 * time.Millisecond
 
 // canTakeOver reports whether a mirror is alive and not being stopped, as far as the
@@ -165,9 +165,10 @@ func (v *voter) canTakeOver(now time.Time) bool {
 	return v.up && !v.stopping && now.Sub(v.activeAt) < activeLifetime
 }
 
-// hasStuckMirror reports whether a mirror's Fence has made it refuse this leader for at least
-// FencedMirrorTimeout. That happens when the mirror stays in an election round while the others hear
-// the leader. A fence is permanent, so the mirror can follow only a leader with a higher term.
+// hasStuckMirror reports whether a mirror has refused this leader for at least FencedMirrorTimeout
+// because of a Fence. That happens when the mirror stays in an election round while the other mirrors
+// still follow the leader. A fence is permanent, so the mirror can follow only a leader with a higher
+// term.
 func (e *Elector) hasStuckMirror(now time.Time) bool {
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -181,8 +182,8 @@ func (e *Elector) hasStuckMirror(now time.Time) bool {
 	return false
 }
 
-// fencedLifetime is how long a fenced position stays valid. It exceeds the longest interval at
-// which positions are sent.
+// fencedLifetime is how long the log position that a fenced mirror reported stays valid. This time
+// exceeds the longest interval at which positions are sent.
 const fencedLifetime = time.Second
 
 // updateMirrors updates the voters from the leader's view. A voter that is absent from the given

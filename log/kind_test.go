@@ -54,7 +54,7 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 	}
 }
 
-// The bytes are a record that was written before records stored the entry's kind.
+// These bytes are a record in the old format, which did not store the entry's kind.
 func TestAnOldRecordIsOfKindZero(t *testing.T) {
 	b := []byte{0, 0, 0, 0, 1, 7, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 'x'}
 	seal(b, 1, 1)

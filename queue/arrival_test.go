@@ -90,7 +90,7 @@ func (p *move) consume(from *side, d Delivery) {
 	p.bodies["-"+body] = number // Keep the map's size, because move.publish derives the next number from it.
 	if p.consumed++; !d.Redelivered {
 		if number < p.plain {
-			p.t.Fatalf("message %d was delivered after %d, want ascending order", number, p.plain)
+			p.t.Fatalf("message %d was delivered after message %d, want ascending order", number, p.plain)
 		}
 		p.plain = number
 	}
@@ -100,7 +100,7 @@ func (p *move) consume(from *side, d Delivery) {
 func (p *move) carry() {
 	for _, d := range p.old.dispatch() {
 		if d.Channel != mover {
-			p.t.Fatalf("message %d went to the detached client, want it to go to the mover", d.Message)
+			p.t.Fatalf("message %d went to the detached client, want it to go to the consumer that copies the queue", d.Message)
 		}
 		body := p.old.contents[d.Ref]
 		op := append(AppendEnqueue(AppendRelocated(nil, d.Message, d.Deliveries, d.Redelivered), []entry.QueueID{relocatedQueue}, len(body)), body...)
@@ -252,7 +252,7 @@ func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	}
 }
 
-// Abandon removes a queue that has moved away, but not a queue that has moved back.
+// The op Abandon removes a queue that was relocated to another group, but not a queue that has come back.
 func TestAStaleAbandonIsIgnored(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}))

@@ -11,7 +11,7 @@ import (
 // raft's rules. They only decide when an election begins and which leaders a member listens to.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
-// member that cannot lead. The owner may repeat it until a leader is known.
+// member that cannot lead. The owner may call Campaign repeatedly until a leader is known.
 func (n *Node) Campaign() (err error) {
 	if n.err != nil {
 		return n.err
@@ -24,12 +24,12 @@ func (n *Node) Campaign() (err error) {
 	return n.raft.Campaign()
 }
 
-// RaiseTerm moves this member to a later term, without a leader and without a vote, as
-// a message of that term from another member would. A leader steps down.
+// RaiseTerm moves this member to a later term, without a leader and without a vote. The effect is
+// the same as if another member had sent a message with that term. A leader steps down.
 //
 // A member whose term is more than one below another member's fence (see Fence) must call RaiseTerm
-// before it campaigns. If it did not, it would become leader in a term below the fence, and the fenced
-// members would refuse its entries.
+// before it campaigns. Otherwise the member would become leader in a term below the fence, and the
+// fenced members would refuse its entries.
 func (n *Node) RaiseTerm(term uint64) (err error) {
 	if n.err != nil {
 		return n.err
@@ -47,8 +47,8 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 	return nil
 }
 
-// LacksPromised reports whether the log is still behind Config.Promised. Other members may rely on
-// the entries that this member once acknowledged.
+// LacksPromised reports whether the log is still behind Config.Promised, which is the end of an earlier
+// log that this member has discarded. Other members may rely on the entries that it once acknowledged.
 func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.config.Promised) < 0 }
 
 // ReplaysPromised reports whether the applied position is still behind Config.Promised. Until that
@@ -118,10 +118,10 @@ func (n *Node) ReportUnreachable(id uint64) {
 // Fence makes this member permanently refuse appends and heartbeats from leaders of terms
 // below the given term. It never lowers an earlier fence.
 //
-// Once Fenced returns the given term, Status.Last is a promise: no earlier leader can append
-// to this log any more, not even after a restart. To ensure this, the log stores the fence as
-// this member's own term, without a vote. A member that restarts with that term ignores all
-// lower terms. Fence costs an fsync.
+// Once Fenced returns the given term, no leader of an earlier term can append to this log any more,
+// not even after a restart. So other members can rely on Status.Last. To ensure this, the log stores
+// the fence as this member's own term, without a vote. A member that restarts with that term ignores
+// all lower terms. Fence costs an fsync.
 //
 // REQUIRES: Advance was called since the last Step.
 func (n *Node) Fence(term uint64) {
@@ -158,9 +158,9 @@ func (n *Node) noteLogged(state HardState) *HardState {
 	return &state
 }
 
-// fenced reports whether m comes from a leader below the fence. A message whose term is
-// below raft's own term is still passed to raft, because raft's response makes that leader
-// step down.
+// fenced reports whether m comes from a leader whose term is below the fence. It returns false if that
+// term is also below raft's own term. Such a message is still passed to raft, because raft's response
+// makes the old leader step down.
 func (n *Node) fenced(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow:
@@ -169,11 +169,11 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 	return false
 }
 
-// DisableElectionTimeout turns off, or on again, the elections that ticks start. They must be off in
-// a group of N members whose ack quorum n is more than 1 and less than a majority. In such a group the
-// winner has to know the log positions of N−n+1 members, and raft does not ask for those positions.
-// Instead, the owner starts elections itself: it calls ForgetLeader on every member that should vote,
-// and then Campaign.
+// DisableElectionTimeout turns off, or on again, the elections that raft starts after a timeout.
+// They must be off in a group of N members whose ack quorum n is more than 1 and less than a
+// majority. In such a group the winner has to know the log positions of N−n+1 members, and raft does
+// not ask for those positions. Instead, the owner starts elections itself: it calls ForgetLeader on
+// every member that should vote, and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms.
@@ -196,8 +196,8 @@ func (n *Node) Tick() {
 // Paused must be called if this process was paused for longer than an election timeout. Another
 // leader may have been elected meanwhile, so a leader steps down unless it is the only voter.
 //
-// The owner calls Paused before it handles any message that arrived during the pause. In the opposite
-// order, old answers would count as fresh ones.
+// The owner calls Paused before it handles any message that arrived during the pause. Otherwise the
+// leader would take old answers from its mirrors for fresh ones.
 func (n *Node) Paused() {
 	if n.err != nil || n.role != Leader {
 		return

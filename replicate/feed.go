@@ -16,18 +16,18 @@ import (
 //     capacity that publishers need.
 //
 // So the owner's Feeder reads such entries ahead on another goroutine, and decides when they may be
-// sent. Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot, finds
-// none available, and retries later with its state unchanged.
+// sent. Until then Storage returns errNotYet. On that error, raft concludes that the mirror needs a
+// snapshot. It finds no snapshot, and retries later with its state unchanged.
 //
-// This is called pacing. A commit that needs such a mirror does not wait long, for two reasons.
-// First, only entries that are already committed are paced. Second, pacing holds entries back only to
-// protect publisher traffic, and there is no such traffic while nothing commits.
+// This is called pacing. If a commit needs the ack of a paced mirror, it still does not wait long, for
+// two reasons. First, only entries that are already committed are paced. Second, pacing holds entries
+// back only to protect the traffic of publishers, and there is no such traffic while nothing commits.
 
 const (
-	// feedNear is the size of the log's tail that is never paced, because commits may wait for it.
+	// feedNear is the size of the log's tail, which is never paced because commits may wait for it.
 	feedNear = 4 << 20
-	// feedPiece bounds one paced message, because an urgent append for all mirrors may be queued behind
-	// that message. A single larger entry is still sent whole.
+	// feedPiece bounds the size of one paced message, because an urgent append for all mirrors may be
+	// queued behind that message. An entry that is larger than this is still sent whole.
 	feedPiece = 256 << 10
 	// feedAhead is how many bytes are read ahead for one mirror; feedRead is the size of one read.
 	// Both exceed the bytes that may be sent between two requests from raft.
@@ -37,8 +37,8 @@ const (
 	maxFeeds = 4
 )
 
-// Feeder is implemented by the owner to serve mirrors that are far behind. The Node calls it from
-// within its own methods, so it must not call the Node.
+// Feeder is implemented by the owner to serve mirrors that are far behind. The Node calls the Feeder
+// from within the Node's own methods, so the Feeder must not call the Node.
 type Feeder interface {
 	// Fetch reads entries on another goroutine, from lo on, up to but not including hi:
 	// as many as fit into maxBytes of payload, and at least one. The owner hands the
@@ -78,9 +78,9 @@ func (f *feed) drop(n int) {
 // feeds holds the feeds of all mirrors, the most recently used last.
 type feeds []*feed
 
-// at returns the feed that begins at index, creating it if needed. If there are maxFeeds feeds already,
-// it evicts the least recently used one. After a lost response, raft asks for entries that the mirror's
-// feed has already dropped; that creates a new feed too.
+// at returns the feed that begins at the given index, and creates it if needed. If there are maxFeeds
+// feeds already, the least recently used feed is evicted. After a lost response, raft asks again for
+// entries that the mirror's feed has already dropped. Such a request also creates a new feed.
 func (fs *feeds) at(index uint64, tick uint64) *feed {
 	list := *fs
 	f := &feed{next: index}
@@ -140,7 +140,7 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	}
 	at := slices.IndexFunc(n.storage.feeds, func(f *feed) bool { return f.reading && f.next == lo })
 	if at < 0 {
-		return // The read began while this member led in an earlier term, or its feed was replaced.
+		return // The read began in an earlier term of this member's leadership, or the feed was replaced.
 	}
 	f := n.storage.feeds[at]
 	f.reading = false

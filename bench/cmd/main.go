@@ -1,5 +1,5 @@
 // Command cmd is the load generator as a standalone program. It works like `mirrormq bench`, and
-// can measure other brokers without a build of MirrorMQ.
+// lets you measure other brokers without building MirrorMQ.
 //
 //	go run ./bench/cmd run --broker rabbitmq
 package main

@@ -1,6 +1,6 @@
-// Package peer has the built-in brokers that the load generator compares ours with: a NATS server
-// with JetStream, and a null broker. Each serves until its context ends. Package launch starts each
-// in its own process, so that its resource use can be measured.
+// Package peer has the built-in brokers that the load generator compares MirrorMQ with: a NATS server
+// with JetStream, and a null broker. Each broker serves until its context ends. Package launch starts
+// each broker in its own process, so that the broker's resource use can be measured.
 package peer
 
 import (
@@ -19,7 +19,7 @@ import (
 type JetStreamConfig struct {
 	// Name is the server's name, unique in its cluster.
 	Name string
-	// Data is the directory of its streams.
+	// Data is the directory in which the server stores its streams.
 	Data string
 	// Listen is the address for clients, and HTTP is the address for monitoring.
 	Listen, HTTP string

@@ -31,7 +31,7 @@ func TestAxisMapsValuesToCoordinates(t *testing.T) {
 	for _, log := range []bool{false, true} {
 		a := axis{low: 1, high: 100, from: 200, to: 20, log: log}
 		if a.at(1) != 200 || a.at(100) != 20 {
-			t.Errorf("log %t: the axis runs from %g to %g, want 200 to 20", log, a.at(1), a.at(100))
+			t.Errorf("logarithmic = %t: the axis runs from %g to %g, want 200 to 20", log, a.at(1), a.at(100))
 		}
 	}
 	if got := (axis{low: 1, high: 100, from: 0, to: 2, log: true}).at(10); math.Abs(got-1) > 1e-9 {

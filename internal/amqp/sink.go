@@ -9,7 +9,7 @@ type Sink struct {
 	raw  rawSink
 }
 
-// NewSink returns a Sink that writes to w. The caller must hold slot when it calls Write. The Sink
+// NewSink returns a Sink that writes to w. The caller must hold the slot when it calls Write. The Sink
 // may write to a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and Close
 // work as usual.
 func NewSink(w io.Writer, slot Slot) *Sink {

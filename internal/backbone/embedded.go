@@ -38,8 +38,8 @@ func (b *Backbone) startEmbedded(listen string) error {
 }
 
 // updateRoutes makes the server dial the brokers' new addresses and stop dialing their old ones.
-// Otherwise the server would dial an old address forever, even after an unrelated host has got that
-// address. The route to an old address is kept if another broker has taken over the address.
+// Otherwise the server would dial an old address forever, even after that address has been assigned to
+// an unrelated host. The route to an old address is kept if another broker now uses the address.
 func (e *embedded) updateRoutes(self string, r *roster) error {
 	routes := slices.Clone(e.options.Routes)
 	for name, before := range e.dialed {
@@ -66,8 +66,8 @@ func (e *embedded) updateRoutes(self string, r *roster) error {
 	return e.setRoutes(routes)
 }
 
-// redial makes the server dial a broker afresh. A reload dials only URLs that are new, so the URL
-// gets a random fragment. The connections that were made through the old URL are closed.
+// redial makes the server dial a broker again. When the server reloads its options, it dials only new
+// URLs, so redial adds a random fragment to the URL. Connections through the old URL are closed.
 func (e *embedded) redial(name string) error {
 	routes := slices.Clone(e.options.Routes)
 	for i, old := range routes {
@@ -88,7 +88,7 @@ func (e *embedded) setRoutes(routes []*url.URL) error {
 	return e.ReloadOptions(&next)
 }
 
-// hasRoutes reports whether there is a route for each class to a broker.
+// hasRoutes reports whether the server has a route to the named broker for each traffic class.
 func (e *embedded) hasRoutes(name string) bool {
 	routes, err := e.Routez(nil)
 	if err != nil {

@@ -18,7 +18,7 @@ type outLink struct {
 	state        linkState
 	awaitsReopen bool      // the link broke, and the owner has not called Reopen yet
 	epoch        uint64    // the peer's epoch (the id of its process), while the peer is up
-	closed       time.Time // when the link entered linkOpening; kept across failed generations
+	closed       time.Time // when the link entered linkOpening; not reset if a generation fails to open
 
 	// A generation of a link lasts until the link breaks. These fields describe the current generation.
 	generation uint32
@@ -28,15 +28,15 @@ type outLink struct {
 	sent       uint64 // payload bytes that went to the writer
 	received   uint64 // payload bytes that have arrived. Invariant: received <= sent
 	cost       int64  // total cost of the accepted messages; a message costs its length plus messageCost
-	consumed   int64  // cost of messages consumed; negative while earlier generations have unconsumed messages
+	consumed   int64  // cost of the messages that the receiver has consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
 
-	writableDue bool      // ErrFull was returned, so LinkWritable has to follow
+	writableDue bool      // a sender got ErrFull, so Handler.LinkWritable must be called later
 	progress    time.Time // when an ack last reported progress, or when the sender began to wait for an ack
 	heard       time.Time // when an ack last came
 }
 
-// outgoing has the sending ends of one class's links.
+// outgoing holds the sending ends of all links of one traffic class.
 type outgoing struct {
 	class      Class
 	b          *Backbone
@@ -80,8 +80,8 @@ func (o *outgoing) mayWrite(l *outLink, f *frame) bool {
 		(transit == 0 || transit+uint64(f.payload) <= uint64(o.b.config.Transit))
 }
 
-// send gives one message to several links; see Backbone.SendLink. O(bytes) for the
-// copy, which is made without the lock.
+// send gives one message to several links; see Backbone.SendLink. It copies the payload, which takes
+// O(bytes), before it takes the lock.
 func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 	cost := int64(total + messageCost)
 	if refusals := o.refusals(to, cost); len(refusals) == len(to) {
@@ -100,7 +100,7 @@ func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 	return nil
 }
 
-// refusals asks each link whether it takes a message, without reserving anything.
+// refusals returns the refusals of the links that can't accept a message now. It reserves nothing.
 func (o *outgoing) refusals(to []uint8, cost int64) []Refusal {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -113,7 +113,7 @@ func (o *outgoing) refusals(to []uint8, cost int64) []Refusal {
 	return refusals
 }
 
-// accept charges the message to each link that takes it. REQUIRES: mu held.
+// accept adds the message's cost to each link that can accept the message. REQUIRES: mu held.
 func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Refusal) {
 	taken = make([]uint8, 0, len(to))
 	for _, n := range to {
@@ -129,8 +129,8 @@ func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Ref
 	return taken, refusals
 }
 
-// commit numbers the frames. It writes each frame at once, with a single publish, to all links that
-// may write now, and queues the frame for the other links. REQUIRES: mu held.
+// commit numbers the frames. It writes each frame at once, with a single NATS publish, to all links
+// that are ready for it, and queues the frame for the other links. REQUIRES: mu held.
 func (o *outgoing) commit(taken []uint8, total int, frames []*frame) {
 	header := make([]byte, 0, 128)
 	targets := make([]target, 0, len(taken))
@@ -196,7 +196,7 @@ func (o *outgoing) writeQueued(n uint8, l *outLink) {
 	}
 }
 
-// ack handles a receiver's counts.
+// ack handles an ack, in which a receiver reports how much it has received and consumed.
 func (o *outgoing) ack(from uint8, epoch uint64, c control, now time.Time) {
 	o.mu.Lock()
 	l := &o.mu.links[from]
@@ -250,7 +250,7 @@ func (o *outgoing) sendOpen(n uint8, l *outLink) {
 }
 
 // request writes a control frame after the data written so far. If the receiver is not connected,
-// NATS says so at once (see conn.noResponders).
+// NATS replies at once with an error (see conn.noResponders).
 func (o *outgoing) request(n uint8, k kind, c control) {
 	o.w.ordered(item{
 		subject: o.b.subject(o.class, 1<<n), to: 1 << n, reply: o.b.noRespondersReply(o.class, n),
@@ -258,7 +258,7 @@ func (o *outgoing) request(n uint8, k kind, c control) {
 	})
 }
 
-// up opens the link to a peer that has come up. down closes the link.
+// up opens the link to a peer that has come up. outgoing.down closes the link.
 func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, linkOpening, epoch) }
 func (o *outgoing) down(n uint8)             { o.restart(n, linkDown, 0) }
 
@@ -278,7 +278,7 @@ func (o *outgoing) restart(n uint8, state linkState, epoch uint64) {
 	}
 }
 
-// lost ends the given generation of an open link. Generation 0 matches any.
+// lost ends the given generation of an open link. Generation 0 matches any generation.
 func (o *outgoing) lost(n uint8, generation uint32, why string) {
 	o.mu.Lock()
 	l := &o.mu.links[n]
@@ -318,8 +318,8 @@ func (o *outgoing) reopen(n uint8) {
 	}
 }
 
-// takeWritable reports whether Handler.LinkWritable must be called now. After a refused message, it
-// returns true one time, as soon as half of the window is free. REQUIRES: mu held.
+// takeWritable reports whether Handler.LinkWritable must be called now. After the link has refused a
+// message, takeWritable returns true once, as soon as half of the window is free. REQUIRES: mu held.
 func (o *outgoing) takeWritable(l *outLink) bool {
 	owes := l.writableDue && !l.awaitsReopen && l.cost-l.consumed <= int64(o.b.config.Window/2)
 	if owes {
@@ -331,7 +331,7 @@ func (o *outgoing) takeWritable(l *outLink) bool {
 // Timeouts of the sender.
 const (
 	probeAfter  = 60 * time.Millisecond  // probe if acks show no progress for this long; receivers ack each tick
-	creditAfter = 500 * time.Millisecond // probe if credit is outstanding and no ack arrives for this long
+	creditAfter = 500 * time.Millisecond // probe if messages are unconsumed and no ack arrives for this long
 	idleAfter   = 2 * time.Second        // probe an idle link after this long, because it may be dead
 	lostAfter   = 2 * time.Second        // end the generation if probes go unanswered for this long
 )

@@ -43,7 +43,7 @@ var samples = []Message{
 	{Copies: []Copy{{Queue: 2, Expires: true}, {Queue: 99}}, Content: bytes.Repeat([]byte("large "), 20)},
 }
 
-// sample returns a backup of the messages in "samples". The callback writes the backup's end.
+// sample returns a backup of the sample messages above. The callback writes the backup's end.
 func sample(t testing.TB, end func(*Writer)) []byte {
 	t.Helper()
 	var out bytes.Buffer

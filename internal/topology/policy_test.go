@@ -50,8 +50,8 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	if d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}}); len(d.fx.QueuesConfigured) != 1 {
 		t.Errorf("QueuesConfigured lists %d queues, want 1", len(d.fx.QueuesConfigured))
 	}
-	if got := record.Argument("x-max-length"); got != int64(2) { // A record obtained earlier shows the current policy.
-		t.Errorf("the earlier record has the limit %v, want 2", got)
+	if got := record.Argument("x-max-length"); got != int64(2) { // A queue record from before the change shows the new policy too.
+		t.Errorf("the queue record from before the policy change has the limit %v, want 2", got)
 	}
 	d.do(AppendDeletePolicy(nil, "/", "long", false))
 	check(int32(9), int64(2), int32(9))

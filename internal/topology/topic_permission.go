@@ -11,7 +11,7 @@ import (
 )
 
 // TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
-// to bind from it. In its regular expressions, {username} and {vhost} expand to the actual names.
+// to bind from it. In the two regular expressions, {username} and {vhost} expand to the actual names.
 // Without a TopicPermission all keys are allowed.
 type TopicPermission struct {
 	User, Vhost, Exchange string

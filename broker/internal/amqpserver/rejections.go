@@ -4,8 +4,8 @@ import "github.com/mirrormq/mirrormq/internal/entry"
 
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
 // order per queue. Each group keeps its own messages in order. That is not enough after a queue is
-// relocated, because a channel can then hold the queue's messages from two groups. Owned by the
-// connection's reader.
+// relocated, because a channel can then hold the queue's messages from two groups. Only the
+// connection's reader uses this type.
 type rejections struct {
 	pending []*rejection                 // rejections not yet sent to their groups, in order
 	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending

@@ -8,7 +8,8 @@ import (
 const (
 	// watchInterval is how often a stalled connection is checked.
 	watchInterval = time.Second
-	// One in every checksPerHeartbeat checks sends a heartbeat, even if the client disabled heartbeats.
+	// checksPerHeartbeat is the number of checks after which a heartbeat is sent, even if the client
+	// disabled heartbeats.
 	checksPerHeartbeat = 5
 )
 
@@ -31,8 +32,8 @@ func (s *stalls) now() bool {
 	return s.mu.waits > 0
 }
 
-// begin starts calling c.checkHangup every watchInterval. The calls stop when end has been called
-// as often as begin. s must belong to c.
+// begin starts calling c.checkHangup every watchInterval. The calls stop when stalls.end has been
+// called as often as stalls.begin. s must belong to c.
 func (s *stalls) begin(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 
 // Announced holds the facts that brokers announce about themselves.
 type Announced struct {
-	// Backbones holds the backbone addresses that this broker was started with, by broker name. They
+	// Backbones holds the backbone addresses from this broker's configuration, by broker name. They
 	// are used only for the first version of the member list. Later, each broker announces its own
 	// address (see WithAddress).
 	Backbones map[string]string
@@ -66,7 +66,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	return next
 }
 
-// raftIDs returns b's raft ids. They include ids that are in the raft configuration but not yet in
+// raftIDs returns b's raft ids, including those that are in the raft configuration but not yet in
 // the given member list.
 func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// A broker may lose its data before another broker first connects to it.
+// Brokers tell each other the incarnations (ids of data directories) that they know, because a broker
+// may lose its data before some other broker first connects to it.
 func TestBrokersShareKnownIncarnations(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.incarnation()
@@ -21,8 +22,8 @@ func TestBrokersShareKnownIncarnations(t *testing.T) {
 	}
 }
 
-// b1 first connects to a peer after the peer has lost its data, and mistakes it for a new broker.
-// When the peer comes back as a replacement, b1 must not trust the peer until the peer is admitted.
+// b1 first connects to a peer after the peer has lost its data, so b1 mistakes the peer for a new
+// broker. When the peer comes back as a replacement, b1 must not trust it before it is admitted.
 func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout
@@ -77,7 +78,7 @@ func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 		t.Error("b3 is trusted before its incarnation is durable")
 	}
 	if !b1.mayReceiveRaft("b3") {
-		t.Error("b3 is treated as wiped, want it to receive raft messages")
+		t.Error("b3 is treated as a broker that has lost its data, want it to receive raft messages")
 	}
 	b1.peers.saving.Unlock()
 	<-met

@@ -42,7 +42,7 @@ func (s *Source) ClusterWithShares() httpapi.Cluster {
 	return v
 }
 
-// needed returns each group's leader, and the brokers that the group can't do without. A group's
+// needed returns each group's leader, and for each group the brokers that must keep running. A group's
 // list is nil if its leader did not answer.
 func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	leaders, needed = make([]string, groups), make([][]string, groups)

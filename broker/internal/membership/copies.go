@@ -11,7 +11,7 @@ import (
 
 // Copies stores and runs this broker's copies of queue groups.
 type Copies interface {
-	// Open restores a group from the log and adds it to Config.Groups. Run starts its loop.
+	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
 	// Forget removes a group from the log and records the group's last position: see
@@ -56,8 +56,8 @@ func (m *Member) openCopy(id entry.GroupID) error {
 	return err
 }
 
-// closeCopy drops this broker's copy of a group after another broker has taken the copy over. That
-// discards entries that this broker has acked, so the group must no longer count on the copy.
+// closeCopy drops this broker's copy of a group after another broker has taken the copy over. Dropping
+// the copy discards entries that this broker has acked, so the group must no longer depend on it.
 // closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
 // is not a member. If the leader does not confirm that, closeCopy reopens the copy.
 func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {

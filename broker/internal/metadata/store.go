@@ -19,9 +19,9 @@ type Config struct {
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *cluster.Layout
-	// Boot identifies this process. An in-memory queue does not outlive the process that made it.
+	// Boot identifies this process. An in-memory queue does not outlive the process that created it.
 	Boot uint64
-	// AckQuorum is the default for queues that set none.
+	// AckQuorum is the ack quorum of queues that don't set their own.
 	AckQuorum string
 	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
 	// no limit.
@@ -45,9 +45,9 @@ type Observer interface {
 	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
-	// OnRelocated is called with queues that have changed groups. It returns once no local client has
-	// an unsubmitted publish for the old groups of these queues. The first argument is the value of
-	// Store.Relocations after the change.
+	// OnRelocated is called with queues that have changed groups. It returns once this broker's clients
+	// have submitted all publishes that they routed to the old groups of these queues. The first
+	// argument is the value of Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
@@ -61,10 +61,11 @@ type Store struct {
 	assignments assignments
 	alarm       memoryAlarm
 	logins      logins
-	// abandoned counts the running deletions of auto-delete queues that no client waits for any more.
+	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
+	// client waits for them any more.
 	abandoned atomic.Int64
 	removals  removals
-	// evenly is true from the time groups are added until all groups have equally many queues.
+	// evenly is true after groups are added, until all groups have the same number of queues.
 	evenly atomic.Bool
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating chan struct{}

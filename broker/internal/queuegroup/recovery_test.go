@@ -8,7 +8,7 @@ import (
 )
 
 // slowly simulates a slow link. It passes a peer's messages to the leader one at a time. After each
-// message, it runs rounds until the leader is idle.
+// message, it runs the leader's loop until the leader is idle.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Remote.(link), true
 	var waiting []*gateway.Message
@@ -45,8 +45,9 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-// A client acks while its broker is away. Messages that other consumers get meanwhile stay with those
-// consumers. The other messages count as settled once the broker is back, and are not delivered.
+// A client acks messages while its broker can't reach the leader. Those messages that other consumers
+// get meanwhile stay with these consumers. The remaining messages count as settled once the broker is
+// back, and are not delivered again.
 func TestMessagesWithResubmittedAcksAreNotDelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
@@ -122,8 +123,8 @@ func TestRequeueLostOnLinkIsRetried(t *testing.T) {
 	u.expectLeft(0, 1)
 }
 
-// A resuming gateway reports a channel that was opened while the link was broken, together with the
-// older channels.
+// When a gateway resumes, it reports the channels that were opened while the link was broken, together
+// with the older channels.
 func TestConsumerAttachedDuringLinkOutageIsServed(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -191,8 +192,9 @@ func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	}
 }
 
-// Regression: a leader logged b2's session for a consumer without messages, and was lost before b2
-// finished its report. The following leader then trusted b2's stale claims.
+// Regression: a leader recorded b2's session in the log because of a consumer that held no messages.
+// That leader was lost before b2 had finished reporting its unacked messages. The next leader then
+// trusted b2's stale claims to messages.
 func TestUntrustedSessionIsLoggedOnlyAfterResume(t *testing.T) {
 	u, b1, b2 := givenUp(t, 1, func(b1 *peerUnderTest) {
 		b1.consume(3)
@@ -214,8 +216,9 @@ func TestUntrustedSessionIsLoggedOnlyAfterResume(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// Regression: all brokers briefly lost one another. No message was reassigned, yet clients got all
-// their unacked messages again. b2 may become reachable only after the leader has changed.
+// Regression: all brokers briefly lost contact with one another. No message was reassigned, yet
+// clients got all their unacked messages again. In one case of this test, b2 becomes reachable only
+// after the leader has changed.
 func TestDismissedBrokerKeepsMessagesUnlessReassigned(t *testing.T) {
 	for _, living := range [][]string{{"b1", "b2"}, {"b1"}} {
 		t.Run(fmt.Sprint(living), func(t *testing.T) {
@@ -233,8 +236,8 @@ func TestDismissedBrokerKeepsMessagesUnlessReassigned(t *testing.T) {
 	}
 }
 
-// Regression: a leader that lost all other brokers requeued their messages at once. The requeue
-// committed when they were back, and everything was redelivered.
+// Regression: a leader that lost contact with all other brokers proposed at once to requeue their
+// messages. The requeue was committed when those brokers were back, and all messages were redelivered.
 func TestIsolatedLeaderRequeuesNothing(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
@@ -258,8 +261,8 @@ func TestIsolatedLeaderRequeuesNothing(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// Regression: two brokers were away, and the first to come back restored the majority. The second
-// came back a moment later and had lost its unacked messages.
+// Regression: two brokers were unreachable, and the first one that came back restored the majority.
+// When the second came back a moment later, it had lost its unacked messages.
 func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2", "b3")
 	order := &stalledConsensus{Consensus: u.consensus}

@@ -68,14 +68,14 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 }
 
 // serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
-// while a deletion of its queue is pending. A reattaching consumer doesn't wait; it is cancelled if
-// the queue is deleted.
+// while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
+// cancelled if the queue is deleted.
 func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
-		// Another consumer may have had exclusive use of the queue before its relocation, and may be about
-		// to attach here.
+		// Another consumer may have had exclusive use of the queue before the queue was relocated, and may
+		// be about to attach to this group.
 		g.onArrival[m.Consumer.Queue] = append(g.onArrival[m.Consumer.Queue], func() {
 			if s.isOpen(m.Consumer.Channel) {
 				g.tryAttach(s, m, reply)
@@ -101,8 +101,8 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 	case err == nil:
 		reply(g.attachReply(m.Consumer.ID, nil))
 	case m.Call != 0:
-		// Another broker may lead by now, so the refusal may be based on stale state. Confirm leadership,
-		// then retry.
+		// Another broker may be the leader by now, so the refusal may be based on stale state. Confirm
+		// that this broker still leads, then retry.
 		again := func() {
 			if s.isOpen(m.Consumer.Channel) {
 				err := g.attachOrFollow(s, m)
@@ -161,15 +161,16 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 		}
 		g.ttl.used(q)
 		if (g.requeues[q] > 0 || g.ttl.isDeleting(q)) && !leadershipConfirmed {
-			from.AfterReadIndex(func() { take(true) }) // Messages that were requeued earlier come first.
+			from.AfterReadIndex(func() { take(true) }) // Wait for pending requeues, because their messages come first.
 			return
 		}
 		g.dispatcher.AdvanceClock(g.time())
-		// Waiting consumers go first. Send their deliveries at once. If they stayed buffered and a gateway
-		// resumed later in this round, that gateway would miss them, and no other consumer would get them.
+		// Waiting consumers go first. Send their deliveries at once. If the deliveries stayed buffered and a
+		// gateway resumed later in this round of the loop, that gateway would miss them, and no other
+		// consumer would get them.
 		g.dispatch()
 		g.sendDeliveries()
-		g.removeDead() // A queue above its length limit must drop its head rather than deliver it.
+		g.removeDead() // A queue above its length limit must drop its oldest messages rather than deliver them.
 		d, remaining, found := g.dispatcher.Get(q, channel, false)
 		switch {
 		case found:
@@ -187,21 +188,21 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 				g.proposeOwn()
 			}
 			g.loop.After(func() { take(leadershipConfirmed) })
-		case g.isArriving(q): // More messages are coming from the former group.
+		case g.isArriving(q): // The queue was relocated, and more messages are coming from its former group.
 			g.onArrival[q] = append(g.onArrival[q], func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:
 			reply(gateway.NewReply(gateway.ErrNoMessage))
 		default:
 			// The queue looks empty, but an earlier publish may not be applied yet, or another broker
-			// may lead.
+			// may be the leader by now.
 			from.AfterReadIndex(func() { take(true) })
 		}
 	}
 	take(false)
 }
 
-// purge removes the ready messages of a queue. It does nothing if the gateway has resumed since the
-// request, because the gateway asks again if its client still waits.
+// purge removes the ready messages of a queue. It does nothing if the gateway has resumed after a
+// broken link since the request. In that case the gateway asks again if its client still waits.
 func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
 	if g.dispatcher == nil || !from.Served() {
 		return

@@ -200,7 +200,7 @@ func TestBehaviour12RecoverRequeues(t *testing.T) {
 	for i := range 3 {
 		ok, _, body := c.Get("q")
 		if body != fmt.Sprint(i) || !ok.Redelivered || ok.DeliveryTag != uint64(i+4) {
-			t.Errorf(bt.BrokenPromise+"get %d returned %q, %+v; want it in order, redelivered, with a new tag", i, body, ok)
+			t.Errorf(bt.BrokenPromise+"basic.get number %d returned %q, %+v; want the messages in order, redelivered, with new tags", i, body, ok)
 		}
 	}
 }
@@ -215,10 +215,10 @@ func TestBehaviour15ReturnComesBeforeItsConfirm(t *testing.T) {
 		c.Publish("", "nowhere", "lost", bt.Mandatory)
 		returned := bt.Receive[*amqp.BasicReturn](c, 1)
 		if returned.ReplyCode != 312 || returned.ReplyText != "NO_ROUTE" || returned.RoutingKey != "nowhere" {
-			t.Fatalf("basic.return is %+v, want 312 NO_ROUTE for the key nowhere", returned)
+			t.Fatalf("basic.return is %+v, want 312 NO_ROUTE for the key \"nowhere\"", returned)
 		}
 		if _, body := c.Content(); body != "lost" {
-			t.Fatalf("the returned body is %q, want lost", body)
+			t.Fatalf("the returned body is %q, want \"lost\"", body)
 		}
 		if ack := bt.Receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != 2*i-1 {
 			t.Fatalf("round %d: got %+v, want the confirm of the returned message", i, ack)

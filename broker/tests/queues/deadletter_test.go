@@ -134,7 +134,7 @@ func TestBehaviour23DeadLettersKeepTheOrderOfRejections(t *testing.T) {
 	var last amqp091.Delivery
 	for i := range n {
 		if last = bt.Next(t, work); i%3 == 0 {
-			bt.Must(t, last.Reject(false)) // Reject some one by one, and the rest together.
+			bt.Must(t, last.Reject(false)) // Reject every third message on its own, and the rest together afterwards.
 		}
 	}
 	bt.Must(t, last.Nack(true, false))
@@ -180,7 +180,7 @@ func TestBehaviour23OnlyRejectedMessagesAreDeadLettered(t *testing.T) {
 	}
 	bt.AwaitEmpty(t, b, "work")
 	if n := c.Messages("dead"); n != 0 {
-		t.Errorf(bt.BrokenPromise+"%d more dead letters, want 0", n)
+		t.Errorf(bt.BrokenPromise+"the queue has %d extra dead letters, want 0", n)
 	}
 }
 
@@ -212,10 +212,10 @@ func TestBehaviour23RejectedMessagesMayCycle(t *testing.T) {
 	}
 	d := bt.Next(t, a)
 	if got := deathCounts(d); !slices.Equal(got, []string{"b rejected 5", "a rejected 5"}) {
-		t.Errorf("deaths are %q, want 5 rejections in b and 5 in a", got)
+		t.Errorf("the x-death entries are %q, want 5 rejections in queue b and 5 in queue a", got)
 	}
 	if d.Headers["x-first-death-queue"] != "a" || d.Headers["x-last-death-queue"] != "b" {
-		t.Errorf("first and last death in %v and %v, want a and b", d.Headers["x-first-death-queue"], d.Headers["x-last-death-queue"])
+		t.Errorf("the first and the last death were in the queues %v and %v, want \"a\" and \"b\"", d.Headers["x-first-death-queue"], d.Headers["x-last-death-queue"])
 	}
 }
 
@@ -345,7 +345,7 @@ func TestBehaviour23DeadLetteringNeedsPermissions(t *testing.T) {
 		_, err := c.QueueDeclare(test.queue, true, false, false, false, amqp091.Table{"x-dead-letter-exchange": test.exchange})
 		var refused *amqp091.Error
 		if errors.As(err, &refused); (refused == nil) != (test.want == "") || refused != nil && refused.Reason != test.want {
-			t.Errorf("queue %s with exchange %s: %v, want %q", test.queue, test.exchange, err, test.want)
+			t.Errorf("declaring queue %s with the dead-letter exchange %s returned %v, want %q", test.queue, test.exchange, err, test.want)
 		}
 	}
 }

@@ -16,11 +16,11 @@ import (
 //
 // systemd's watchdog starts with the first call of supervisor.ready. From then until the broker
 // stops, the supervisor must feed the watchdog, even while the broker waits for other brokers. The
-// methods must not be called concurrently.
+// supervisor's methods must not be called concurrently.
 type supervisor struct {
 	logger *slog.Logger
 	asked  atomic.Pointer[supervised] // the broker that supervisor.follow polls
-	end    func()                     // stops supervisor.follow and waits for it; nil until it has started
+	end    func()                     // stops supervisor.follow and waits for it; nil until supervisor.follow has started
 }
 
 // supervised is the part of a broker that the supervisor uses.
@@ -74,7 +74,7 @@ func (s *supervisor) reloading() {
 }
 
 // stopping announces that the broker is stopping. It extends the service manager's timeout, so
-// that the stop may take the given time.
+// that the broker has the given time to stop.
 func (s *supervisor) stopping(patience time.Duration) {
 	s.release()
 	s.tell(fmt.Sprintf("%s\nSTATUS=stopping\nEXTEND_TIMEOUT_USEC=%d", daemon.SdNotifyStopping, (patience + 5*time.Second).Microseconds()))

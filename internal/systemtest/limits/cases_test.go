@@ -23,7 +23,8 @@ import (
 
 var play = flag.String("play", "", "short: all cases at once, for a few seconds; all: each case at full size, and the large deployments")
 
-// plays skips the test unless the flag -play selects it. If a selected test can't run, it fails.
+// plays skips the test unless the flag -play selects it. A selected test that can't run fails instead
+// of being skipped.
 func plays(t *testing.T, sizes ...string) {
 	t.Helper()
 	for _, size := range sizes {
@@ -34,7 +35,7 @@ func plays(t *testing.T, sizes ...string) {
 	t.Skip("skipped: run this test with make limits")
 }
 
-// size returns a case's full size with -play all, else its short size.
+// size returns its first argument if the flag -play is "all", and its second argument otherwise.
 func size(all, short int) int {
 	if *play == "all" {
 		return all
@@ -97,7 +98,7 @@ func TestCases(t *testing.T) {
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
 			t.Errorf("broker exited: %v; bystander: %d messages, longest gap %v, error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
-		t.Logf("took %v; the bystander passed %d messages, with a gap of at most %v; the broker uses %d MiB",
+		t.Logf("the case took %v; the bystander transferred %d messages, with a gap of at most %v; the broker uses %d MiB",
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 	}
 	for _, c := range cases {

@@ -43,8 +43,8 @@ func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 	}
 }
 
-// Publishers are blocked while the file system is full, and acks free space. A broker can also
-// restart on the full file system.
+// While the file system is full, publishers are blocked, and consumers free up space by acking
+// messages. A broker can also restart on the full file system.
 func TestConsumersDrainAFullFileSystem(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("skipped: make storage runs it")
@@ -61,8 +61,8 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 			}
 			kept := filepath.Join(d.dir, "data", "log", "wal", "spare-release")
 			await(t, func() bool { _, err := os.Stat(kept); return err == nil })
-			// Pause the broker. Otherwise it would free its reserved disk space during the call of fill,
-			// and the ballast file would take that space too.
+			// Pause the broker. Otherwise it would free its reserved disk space while the test fills the disk,
+			// and the file that fills the disk would take that space too.
 			if err := errors.Join(b.pause(), fill(filepath.Join(d.dir, "ballast"), 0), b.resume()); err != nil {
 				t.Fatal(err)
 			}
@@ -95,8 +95,8 @@ func await(t *testing.T, so func() bool) {
 	}
 }
 
-// play runs rounds in which a file takes all the free space. The function "ballast" returns that
-// file's path.
+// play runs rounds in which a file takes all the free space. The last argument returns that file's
+// path.
 func play(t *testing.T, binary string, ballast func(*device) string) {
 	random := rand.New(rand.NewPCG(*seed, 1))
 	d, l := newDevice(t), &ledger{}

@@ -173,7 +173,7 @@ func (w *windows) String() string {
 }
 
 // A mirror that was down catches up while the other brokers' clients keep running. After a short
-// absence it catches up from the log; after a long one it needs a checkpoint and bodies.
+// absence it catches up from the log. After a long absence it needs a checkpoint and message bodies.
 func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
 	needsLong(t)
 	for _, x := range []struct {
@@ -206,8 +206,8 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag asks a.leader for the mirror's status. The result "leads" is false if that fails, because on a
-// busy machine another broker may lead briefly.
+// lag asks a.leader for the mirror's status. The second result is false if the request fails. That can
+// happen on a busy machine, where another broker may briefly be the leader.
 func (a *absence) lag() (m Mirror, leads bool) {
 	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)
 	return m, err == nil
@@ -265,18 +265,19 @@ func (a *absence) inherit(size int, messages uint64) {
 	}
 }
 
-// TestMeasureCatchUp keeps a mirror down while -catchup messages of 1 KiB are published and
-// consumed. It prints how long the catch-up takes, and the other brokers' throughput before, during
-// and after it. The test fails on lost or duplicated messages, but never because of its timings.
+// TestMeasureCatchUp keeps a mirror down while messages of 1 KiB are published and consumed. The flag
+// -catchup sets their number. The test prints how long the catch-up takes, and the other brokers'
+// throughput before, during and after the catch-up. It fails on lost or duplicated messages, but never
+// because of the measured times.
 func TestMeasureCatchUp(t *testing.T) {
 	if *catchUp == 0 {
-		t.Skip("skipped: measures with -catchup N")
+		t.Skip("skipped: run this measurement with -catchup N")
 	}
 	for _, m := range []struct {
 		name             string
 		passing, backlog uint64
 	}{
-		{"within the kept log", min(*catchUp, 50_000), 0},
+		{"the log still has all missed entries", min(*catchUp, 50_000), 0},
 		{"all consumed", *catchUp, 0},
 		{"a backlog of one third", *catchUp, *catchUp / 3},
 	} {

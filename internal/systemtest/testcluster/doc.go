@@ -4,16 +4,17 @@
 // A Cluster can kill its brokers with SIGKILL, stop them with SIGTERM, pause them with SIGSTOP, and
 // cut them off from one another. For the cuts, each broker reaches each peer through a separate
 // proxy, called a wire. As root on Linux, tests can also give each broker its own file system, and
-// fill it up or freeze it like a hung disk. A Load runs a publisher and a consumer on every broker.
+// fill that file system or freeze it like a hung disk. A Load runs a publisher and a consumer on
+// every broker.
 // A Ledger, which shares no code with the brokers, checks that:
 //   - a confirmed message is delivered at least once;
 //   - a message that was delivered to a client of a healthy broker is never delivered again;
 //   - each consumer gets each publisher's messages in order, except for requeued messages;
 //   - a publisher on a healthy broker gets no nack, and eventually a confirm for each message.
 //
-// A broker that is killed, paused, stopped or cut off does not count as healthy ("living" or "well"
-// in the code) until shortly after it recovers. Messages that its consumers held may go to other
-// consumers.
+// A broker that is killed, paused, stopped or cut off does not count as healthy until shortly after
+// it recovers. (The code calls a healthy broker "living" or "well".) Messages that an unhealthy
+// broker's consumers held may go to other consumers.
 //
 // `go test ./internal/systemtest/testcluster` runs each fault once, briefly. The flags are:
 //   - -long runs the faults for longer (make faults);

@@ -74,7 +74,7 @@ func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	t.Helper()
 	d, found, err := ch.Get(queue, false)
 	if err != nil || !found {
-		t.Fatalf("get from %q: found %t, %v, want a message", queue, found, err)
+		t.Fatalf("basic.get from %q returned found = %t and the error %v, want a message", queue, found, err)
 	}
 	return d
 }
@@ -118,8 +118,8 @@ func call(t *testing.T, method, address, path string, body, answer any) {
 	}
 }
 
-// ask calls the HTTP API as guest. It decodes the response into the argument "answer", unless that
-// is nil.
+// ask calls the HTTP API as the user guest. It decodes the response into the last argument, unless
+// that argument is nil.
 func ask(ctx context.Context, method, address, path string, body, answer any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

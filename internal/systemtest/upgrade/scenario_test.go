@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// shortTTL, in milliseconds, must expire after the brokers that write a data set exit, and before
-	// other brokers open that data set.
+	// shortTTL is a TTL in milliseconds. Messages with this TTL must expire after the brokers that write
+	// a data set have exited, but before other brokers open that data set.
 	shortTTL = 45_000
 	longTTL  = 3_600_000
 	// longestTTL is the highest expiration that a message can have, in milliseconds.
 	longestTTL = 1<<32 - 1
 )
 
-// fill exercises every feature that a broker stores on disk. The argument "life" identifies one run
-// of the brokers, and is the prefix of all names. The first run's data ends up in checkpoints, and
+// fill exercises every feature that a broker stores on disk. The argument names one run of the
+// brokers, and is the prefix of all object names. The first run's data ends up in checkpoints, and
 // the data of later runs stays in the log.
 func (w *writer) fill(life string) {
 	w.t.Helper()
@@ -58,7 +58,7 @@ func (w *writer) goOn() {
 	}
 }
 
-// declare declares a durable queue. Its dead letters go to the queue "letters", unless that is nil.
+// declare declares a durable queue. The last argument is the queue that gets its dead letters, or nil.
 func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue {
 	w.t.Helper()
 	if letters != nil {
@@ -117,8 +117,8 @@ func (w *writer) channelAddress() string {
 	return fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[w.running[w.turn%len(w.running)]].Config.AMQPPort)
 }
 
-// hold leaves the first n messages of a queue unacked until the broker exits. It takes one with
-// basic.get and the others with a consumer.
+// hold leaves the first n messages of a queue unacked until the broker exits. It takes the first
+// message with basic.get and the others with a consumer.
 func (w *writer) hold(q *queue, n int) {
 	w.t.Helper()
 	holder := w.running[len(w.running)-1]
@@ -239,8 +239,8 @@ func (w *writer) lengths(life string) {
 	}
 }
 
-// producers publishes with idempotent producers. Two of them have the same name and different
-// users.
+// producers publishes with idempotent producers. Two of the producers have the same name but belong
+// to different users.
 func (w *writer) producers(life string) {
 	q, name := w.declare("/", life+".produced", arguments{}, nil), life+"-producer"
 	p := producer{Vhost: q.vhost, Queue: q.name, Name: name, Had: []int64{3, 1, 2, 5, 70, 200}, New: []int64{4, 71, 201}}
@@ -340,7 +340,7 @@ func (w *writer) routes(life string) {
 		to            []*queue
 	}{
 		{"direct", "one", nil, []*queue{a}},
-		{"direct", "other", nil, []*queue{b}}, // by the alternate exchange
+		{"direct", "other", nil, []*queue{b}}, // routed through the alternate exchange
 		{"direct", "onward.red", nil, []*queue{a}},
 		{"fanout", "any", nil, []*queue{a, b}},
 		{"topic", "x.red.y.end", nil, []*queue{a, b}},
@@ -374,7 +374,7 @@ func (w *writer) furtherKeys(life string) {
 	delete(headers, "BCC") // The expected messages share this table.
 }
 
-// probe returns a message that takes the route.
+// probe returns a message that the exchange routes as r describes.
 func (r route) probe() amqp091.Publishing {
 	p := amqp091.Publishing{Body: fmt.Appendf(nil, "by %s with %q", r.Exchange, r.Key)}
 	if len(r.Headers) > 0 {

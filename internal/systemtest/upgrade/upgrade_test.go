@@ -37,8 +37,8 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 	}
 }
 
-// openTwice opens a data set with this version, uses it, and opens it again. At the second opening,
-// the data set also holds data that this version wrote.
+// openTwice opens a data set with the current version of the broker, uses it, and opens it again. The
+// second time, the data set also holds data that the current version wrote.
 func openTwice(t *testing.T, dir string, m *manifest) {
 	c, stop := serve(t, dir, m, m.Ended.Add(soon))
 	r := newReader(t, m, c)
