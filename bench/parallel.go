@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// openers is the concurrency for opening connections and declaring queues. Setting up a thousand
+// openers is how many connections are opened, or queues declared, at a time. Setting up a thousand
 // queues and their clients one by one would take minutes.
 const openers = 16
 

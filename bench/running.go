@@ -32,8 +32,9 @@ func afterName(item string) string {
 	return value
 }
 
-// splitAgainst splits the --against list into items and groups them by peer. A running broker's
-// extra URLs and PIDs belong to its group. It refuses items that may be fragments of a URL.
+// splitAgainst splits the --against list into items and groups them by peer. The extra URLs and PIDs
+// of a running broker are grouped with that broker. The function refuses items that may be
+// fragments of a URL.
 func splitAgainst(list string) ([][]string, error) {
 	var peers [][]string
 	running := false // whether the last peer is a running broker

@@ -23,10 +23,10 @@ const (
 )
 
 // BenchmarkPublish compares the SDK's producer with plain amqp091-go, using one goroutine and a
-// window. The broker does nothing but confirm. "bare" publishes only a body. "bare with headers"
-// adds the id and the two headers that make the SDK's messages idempotent. To see the SDK's own
-// overhead, compare "not idempotent" with "bare with id", and "idempotent" with "bare with
-// headers".
+// window of unconfirmed messages. The broker does nothing but confirm. The case "bare" publishes
+// only a body. The case "bare with headers" adds the id and the two headers that make the SDK's
+// messages idempotent. To see the SDK's own overhead, compare "async not idempotent" with
+// "bare with id", and "async idempotent" with "bare with headers".
 func BenchmarkPublish(b *testing.B) {
 	body := make([]byte, benchSize)
 	id := "p-ABTJVXGG4JHXAHGWYN3EOXDQ56-1000000"
@@ -93,8 +93,9 @@ const overheadRound = 20_000
 
 // BenchmarkOverhead publishes the same messages with amqp091-go and with the SDK in alternating
 // rounds, so that background load affects both alike. It reports the SDK's wall and CPU time
-// relative to amqp091-go (medians of all rounds, including the broker's share), and its extra
-// allocations per message.
+// relative to amqp091-go, and the SDK's extra allocations per message. The times are the medians of
+// all rounds, and include the broker's share. A case named "A over B" compares the SDK with the
+// setting A against amqp091-go publishing B.
 func BenchmarkOverhead(b *testing.B) {
 	body := make([]byte, benchSize)
 	id := "p-ABTJVXGG4JHXAHGWYN3EOXDQ56-1000000"

@@ -29,7 +29,7 @@ func connect() (c *client.Client, done func()) {
 }
 
 func Example() {
-	c, done := connect() // c, err := client.Dial(ctx, "amqp://b1,amqp://b2,amqp://b3", client.Config{})
+	c, done := connect() // In your program: c, err := client.Dial(ctx, "amqp://b1,amqp://b2,amqp://b3", client.Config{})
 	defer done()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -45,7 +45,7 @@ func Example() {
 	}
 	err = c.Consume(ctx, "greetings", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) error {
 		fmt.Printf("%s\n", d.Body)
-		cancel() // A service consumes until it is stopped.
+		cancel() // This ends the example. A real service consumes until it is stopped.
 		return nil
 	})
 	if err != nil {

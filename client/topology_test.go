@@ -61,7 +61,7 @@ func TestDeclarationsAreRemembered(t *testing.T) {
 		t.Errorf("all(Publishing) = %+v, want 3 declarations", got)
 	}
 	if got := d.of("mine"); len(got) != 3 {
-		t.Errorf("of(mine) = %+v, want 3 declarations", got)
+		t.Errorf("the declarations for the queue 'mine' are %+v, want 3", got)
 	}
 	d.forget(Queue{Name: "mine"})
 	if got := d.all(Consuming); len(got) != 3 {

@@ -16,11 +16,11 @@ func TestTheWriterReleasesItsBuffersAfterABurst(t *testing.T) {
 		}
 		c.wrote(idleBytes)
 		if c.wait() != nil {
-			t.Fatal("a check is scheduled although the buffers are small")
+			t.Fatal("an idle check is scheduled although the buffers are small")
 		}
 		c.wrote(10 * idleBytes)
 		if c.wait() == nil {
-			t.Fatal("no check is scheduled after a burst")
+			t.Fatal("no idle check is scheduled after a burst")
 		}
 		c.wrote(2 * idleBytes)
 		if shouldRelease() {
@@ -32,7 +32,7 @@ func TestTheWriterReleasesItsBuffersAfterABurst(t *testing.T) {
 			t.Errorf("%v have passed since the burst; want the idle buffers released after exactly 2*idleTime", time.Since(began))
 		}
 		if c.wait() != nil {
-			t.Error("a check is still scheduled after the buffers were released")
+			t.Error("an idle check is still scheduled after the buffers were released")
 		}
 	})
 }

@@ -28,7 +28,7 @@ type queue struct {
 }
 
 const (
-	// maxSlowest bounds queue.mu.slowest: a disk that takes longer for a batch counts as hung.
+	// maxSlowest bounds queue.mu.slowest: a disk that takes longer than this for one batch counts as hung.
 	maxSlowest = time.Second
 	// slowestMemory is roughly how long queue.mu.slowest remembers a slow batch.
 	slowestMemory = 10 * time.Second
@@ -109,8 +109,8 @@ func (q *queue) finished(count, bytes int) {
 	q.mu.space.Broadcast()
 }
 
-// stalledSince returns the time since which the writer has made no progress; ok is false if no
-// append is pending. REQUIRES: mu held.
+// stalledSince returns the time since which the writer has made no progress. The second result is
+// false if no append is pending. REQUIRES: mu held.
 func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	for _, items := range [][]item{q.mu.taken, q.mu.waiting} {
 		if len(items) > 0 {

@@ -11,8 +11,8 @@ import (
 )
 
 // Backlog reads a snapshot's messages in log order, so that their contents can be read from disk
-// sequentially. Within one priority of a queue, that is also the delivery order. A Backlog belongs
-// to one goroutine.
+// sequentially. Within one priority of a queue, log order is also the delivery order. A Backlog
+// belongs to one goroutine.
 type Backlog struct {
 	now        int64
 	recipients bool
@@ -96,7 +96,7 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	}
 	m.Redelivered = m.Deliveries > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
-		m.Redelivered = true // A client saw the message, even if its session is no longer a recipient.
+		m.Redelivered = true // A client saw the message, even if that client's session no longer gets deliveries.
 	}
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))
@@ -161,7 +161,7 @@ func (h *cursorHeap) Pop() any {
 	return c
 }
 
-// find looks a key up. O(log chunks).
+// find returns the value of a key. It costs O(log chunks).
 func (t *tableImage[V]) find(key uint64) (v V, ok bool) {
 	after := sort.Search(len(t.chunks), func(i int) bool { return t.chunks[i].base > key })
 	if after == 0 {

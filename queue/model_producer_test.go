@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// modelProducer is the model's record of a producer. It keeps every sequence.
+// modelProducer is the model's record of a producer. It keeps every sequence number.
 type modelProducer struct {
 	name      string
 	user      string // "" for a producer of release 0.1.0
@@ -48,7 +48,7 @@ func (w *model) touch(p *modelProducer) {
 	}
 }
 
-// isNew reports whether an enqueue's sequence is new. It looks the producer up both with and
+// isNew reports whether an enqueue's sequence number is new. It looks the producer up both with and
 // without its user.
 func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 	if o.sequence == 0 {
@@ -91,7 +91,7 @@ func (w *model) remember(o modelOp) {
 	w.touch(p)
 }
 
-// drawProducer gives most enqueues a producer's sequence.
+// drawProducer gives most enqueues a random producer and sequence number.
 func (w *model) drawProducer(t *rapid.T, o *modelOp) {
 	if die(t, 3) == 0 {
 		return

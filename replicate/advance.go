@@ -21,8 +21,8 @@ type Apply func(term, index uint64, payload []byte) error
 // of another method, or after several such calls.
 //
 // The first result is true if Advance stopped after applying Config.MaxApply bytes, so that the owner
-// can handle ticks and messages first. If it is false, any remaining work waits for the log, another
-// member or a tick. An error from the callback fails the Node.
+// can handle ticks and messages first. If the result is false, any remaining work waits for the log,
+// another member or a tick. If the callback returns an error, the Node fails.
 //
 // REQUIRES: the callback calls no method of the Node except SendCommits.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
@@ -34,7 +34,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	for {
 		for n.dirty || len(n.readies) > 0 {
 			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early in
-			// that case: Propose must know about that entry to predict the index of the next one.
+			// that case: Propose must know about raft's entry to predict the index of the next entry.
 			if n.appliedBytes >= n.config.MaxApply && !n.storage.members.AutoLeave && n.raft.HasReady() {
 				n.send()
 				return true, nil
@@ -157,8 +157,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// The responses may include one that tells an earlier leader that some entries are stored, although
-	// this write replaces those entries. They never reached the disk, so that response is dropped.
+	// One of the responses may tell an earlier leader that some entries are stored, although this write
+	// replaces those entries. The replaced entries never reached the disk, so that response is dropped.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
@@ -231,10 +231,10 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 	}
 }
 
-// send gives the outbox to the Transport, except for duplicate responses and appends that
-// can be delayed.
+// send gives the messages in the outbox to the Transport. It leaves out duplicate responses, and
+// holds back appends that can be delayed.
 func (n *Node) send() {
-	// If a snapshot was installed while no leader was known, raft's answer to it has no recipient.
+	// If a snapshot was installed while no leader was known, raft's answer to the snapshot has no recipient.
 	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool { return m.GetTo() == raft.None || n.isDuplicateAck(m) })
 	n.delayAppends()
 	if n.releaseDue {

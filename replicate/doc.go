@@ -22,7 +22,7 @@
 //	                 those to this member go to raft, the others are sent
 //	 Advance ──────▶ MsgStorageApply: entries from the Ring, or from the log
 //	                 in bounded pieces ─▶ apply(term, index, payload)
-//	                 more = true: the owner first handles its ticks
+//	                 if entries remain, the owner handles its ticks before it calls again
 //	 ConfirmedIndex ────▶ the index that each ack quorum has reached
 //
 // # Durability
@@ -32,29 +32,30 @@
 //     requests, and the leader's acknowledgement of its own copy. A response without a write
 //     of its own waits for the writes that were handed over before it.
 //   - A new term or vote needs its own write. A new commit index does not: it is stored
-//     with the next write (the Raft thesis, section 3.8, lists it as volatile).
-//   - An entry is applied once it is committed and durable here.
+//     with the next write (section 3.8 of the Raft thesis lists the commit index as volatile).
+//   - An entry is applied once it is committed, and durable on this member.
 //   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, the entry
 //     must be on this member's disk, be on enough disks as reported by mirrors in this term, or be
 //     committed.
-//   - A fence, which locks out the leaders of earlier terms, is stored as a term: see Fence.
+//   - A fence makes a member refuse the leaders of earlier terms. It is stored as a term: see Fence.
 //
 // # Messages to mirrors
 //
 // codec.go defines their encoding. Coalesce combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
-// calls ReportUnreachable; otherwise the next heartbeat reveals it. Three techniques
+// calls ReportUnreachable. Any other loss is revealed by the next heartbeat. Three techniques
 // save messages when publishes come one at a time:
 //
 //	commit_piggyback.go   a new commit index travels with the next entries
-//	lazy_append.go        mirrors beyond the quorum get several small entries at once
-//	dedup_acks.go         an answer that repeats the last one is not sent
+//	lazy_append.go        mirrors that the quorum does not need get several small entries at once
+//	dedup_acks.go         an answer that repeats the previous answer is not sent
 //
 // # A mirror that is behind
 //
-//	by up to 4 MiB                         gets entries as fast as it can accept them
-//	by more, and the log has the entries   gets them from a Feeder, at the owner's pace (feed.go)
-//	by more than the log has               gets a snapshot, which the Nodes' owners transfer (install.go)
+//	how far behind                         how the mirror catches up
+//	up to 4 MiB                            it gets entries as fast as it can accept them
+//	more, but the log has the entries      it gets them from a Feeder, at the owner's pace (feed.go)
+//	the log no longer has the entries      it gets a snapshot, which the Nodes' owners transfer (install.go)
 //
 // RetainFrom says how much of the log to retain, so that snapshots are rare.
 //
@@ -66,11 +67,11 @@
 //
 // # Elections
 //
-// raft holds the elections. Package elect decides when one is due and which member should win. It
-// uses ForgetLeader, Campaign, RaiseTerm, Fence and DisableElectionTimeout (election_control.go).
-// None of these can make raft elect a member that lacks a committed entry. After a pause of the
-// process, the owner calls Paused before anything else. To make sure that this member still leads
-// before it answers a request, the owner uses ReadIndex.
+// raft holds the elections. Package elect decides when an election is due and which member should
+// win. That package uses ForgetLeader, Campaign, RaiseTerm, Fence and DisableElectionTimeout
+// (election_control.go). None of these can make raft elect a member that lacks a committed entry.
+// If the process has been paused, the owner calls Paused before anything else. Before the owner
+// answers a request, it uses ReadIndex to make sure that this member still leads.
 //
 // # Log records
 //

@@ -45,7 +45,7 @@ type scenarioView struct {
 	Problems   []string
 }
 
-// row is one figure's table row; Cells are in the order of the brokers.
+// row is the table row of one measured figure. Its cells are in the order of the brokers.
 type row struct {
 	Name  string
 	Cells []cell
@@ -145,7 +145,8 @@ func (c Comparison) course(of func(Moment) float64) []series {
 	return all
 }
 
-// kills returns a mark for the time of the kill, which is the same for all brokers.
+// kills returns a chart mark for the time at which the leader was killed. That time is the same for
+// all brokers.
 func (c Comparison) kills() []tick {
 	for _, reports := range c.Reports {
 		for _, r := range reports {

@@ -4,7 +4,8 @@ import (
 	"sync"
 )
 
-// inLink is the receiving end of a link.
+// inLink is the receiving end of a link. A generation is one unbroken sequence of numbered frames
+// on the link. After a lost frame, the sender opens a new generation.
 type inLink struct {
 	epoch      uint64 // the sender's epoch
 	generation uint32 // 0 until the sender opens the first generation
@@ -14,19 +15,19 @@ type inLink struct {
 	broken        bool   // a number was skipped: later frames are ignored
 	received      uint64 // payload bytes received
 	ackedReceived uint64 // the count of received bytes that the last ack reported
-	consumed      int64  // cost consumed; starts negative, by the unconsumed cost of earlier generations
+	consumed      int64  // cost consumed; it starts at minus the unconsumed cost of earlier generations
 	ackedConsumed int64  // the consumed cost that the last ack reported
 	partial       []byte // an incomplete message of several frames. Invariant: len < cap == its total size
 
-	// These fields outlive a generation. They track the messages that were delivered to the owner and
-	// are not yet consumed.
+	// These fields outlive a generation. They track the messages that were delivered to the backbone's
+	// owner, and that the owner has not consumed yet.
 	sizes      fifo[uint32]
 	unconsumed int64 // total cost of these messages
 	taken      int   // bytes already consumed from the oldest message
 }
 
-// incoming has the receiving ends of one class's links. Frames come on one goroutine,
-// so messages reach the handler in order without a lock.
+// incoming holds the receiving ends of the links of one traffic class. All frames arrive on one
+// goroutine, so messages reach the handler in order without a lock.
 type incoming struct {
 	class Class
 	b     *Backbone
@@ -42,7 +43,7 @@ func newIncoming(b *Backbone, c Class) *incoming {
 	return in
 }
 
-// open begins a generation, or repeats the ack for one that has begun.
+// open begins a generation. If that generation has already begun, open only repeats the ack.
 func (in *incoming) open(from uint8, epoch uint64, generation uint32) {
 	in.mu.Lock()
 	l := &in.mu.links[from]
@@ -82,7 +83,7 @@ func (in *incoming) sendGap(to uint8, epoch uint64, generation uint32) {
 	in.b.control(in.class, to, kindGap, control{yours: epoch, generation: generation})
 }
 
-// data handles one data frame. If the frame completes a message, data passes the message to the handler.
+// data handles one data frame. If the frame completes a message, the handler gets that message.
 func (in *incoming) data(from uint8, epoch uint64, b []byte) {
 	d, payload, err := parseData(b)
 	if err != nil {

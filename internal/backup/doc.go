@@ -20,12 +20,13 @@
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires
-//	flags:    1 may have been delivered; 2 waits to be dead-lettered; 4 expires
+//	flags:    1 the message may have been delivered; 2 it waits to be dead-lettered; 4 it expires
 //
-// (n) is a little-endian integer of n bytes, (v) an unsigned varint. A sum is the CRC-32C of all
-// preceding bytes except earlier sums. There is one head, then the topology, then messages.
-// Messages refer to queues by their ids in the topology. If the topology lacks an id, that queue
-// was deleted during the backup. Content is an encoded entry.Content without BCC keys.
+// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of
+// all preceding bytes except earlier sums. There is one head, then the topology, then messages.
+// A message has one "copy" for each queue that holds it, and refers to the queues by their ids in the
+// topology. If the topology lacks an id, that queue was deleted during the backup. The content is an
+// encoded entry.Content without BCC keys.
 //
 // Later releases can read this format version. A new kind, flag or head field needs a new format
 // version only if readers must not ignore it. Readers may skip sections whose kind is 128 or higher.

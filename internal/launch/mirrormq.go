@@ -65,14 +65,14 @@ func memberList(members []member) string {
 	return strings.Join(list, ",")
 }
 
-// The formed method has nothing to check: a member reports that it is ready only once it reaches a
+// formed has nothing to check, because a member reports that it is ready only once it reaches a
 // majority.
 func (m MirrorMQ) formed(context.Context, []Config) error { return nil }
 
 func (m MirrorMQ) url(c Config) string { return c.amqpURL() }
 
-// The version method returns "" unless the program responds like mirrormq. The user may have named
-// the wrong program, so the method limits the program's run time and output.
+// version returns "" unless the program responds like mirrormq. The user may have named the wrong
+// program, so the method limits the program's run time and output.
 func (m MirrorMQ) version(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

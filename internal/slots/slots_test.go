@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// A broker gets slots for all processors even if it creates them while it is limited to one
-// processor. That can happen after a long wait for other brokers.
+// A broker gets slots for all processors even if it is limited to one processor when it creates the
+// slots. That can happen after a long wait for other brokers.
 func TestSlotCountCoversAllProcessors(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))

@@ -182,8 +182,8 @@ func (o bind) apply(s *State, _ *Effects) OpResult {
 
 type unbind struct{ binding Binding }
 
-// apply returns Missing if there is nothing to unbind. As in RabbitMQ, that includes a missing
-// source or destination.
+// apply returns Missing if there is nothing to unbind. As in RabbitMQ, that includes the case in
+// which the source or the destination does not exist.
 func (o unbind) apply(s *State, fx *Effects) OpResult {
 	h := s.vhosts[o.binding.Vhost]
 	if h == nil {

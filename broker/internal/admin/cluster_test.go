@@ -62,7 +62,7 @@ func TestTransfer(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", c.what, w.Code, got, c.code, c.answer)
 		}
 		if asked := len(f.transferred) > 0; asked != (c.code != 400) {
-			t.Errorf("%s: the source received the transfers %q, want one for a valid request and none otherwise", c.what, f.transferred)
+			t.Errorf("%s: the Source received the transfers %q, want one for a valid request and none otherwise", c.what, f.transferred)
 		}
 	}
 }

@@ -116,8 +116,8 @@ func newRates(s Source, interval time.Duration) *rates {
 	return r
 }
 
-// readyPoll is how often a starting broker tries to take its first sample. The broker must learn
-// the queues' totals before it becomes their leader again.
+// readyPoll is how often a starting broker tries to take its first sample. It tries often, because
+// it must learn the queues' totals before it becomes their leader again.
 const readyPoll = 100 * time.Millisecond
 
 // run samples until ctx ends. All brokers sample at the same wall-clock times, so that their
@@ -142,7 +142,7 @@ func (r *rates) run(ctx context.Context) {
 	}
 }
 
-// sample takes one sample of everything. It does nothing until the broker has become ready.
+// sample takes one sample of every counter. It does nothing until the broker has become ready.
 func (r *rates) sample(now time.Time) {
 	if !r.begun && r.source.Ready() != nil {
 		return
@@ -222,7 +222,7 @@ const (
 )
 
 // knownRatesOf returns which rates can be computed from a queue's last two samples. A new queue's
-// rates are 0 until it has two samples. The argument joined must be true if this broker is taking
+// rates are 0 until it has two samples. The second argument must be true if this broker is taking
 // its first sample and other brokers may have served the queue earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
@@ -286,8 +286,8 @@ func partOf[T, P any](r *rate[T], get func(*T) P) rate[P] {
 	return rate[P]{get(&r.before), get(&r.after), r.seconds}
 }
 
-// sampleInto records a sample under key. A new key has no rate yet, because the period that its
-// first sample covers is unknown.
+// sampleInto records a sample under the given key. A new key has no rate yet, because the period
+// that its first sample covers is unknown.
 func sampleInto[K comparable, T any](m map[K]*sampled[T], key K, now T, seconds float64, round uint64) *sampled[T] {
 	s := m[key]
 	if s == nil {

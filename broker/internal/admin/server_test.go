@@ -133,7 +133,7 @@ func TestQueueSeriesAreBounded(t *testing.T) {
 		s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 		text := body(serve(s, request("GET", "/metrics")))
 		if got := strings.Count(text, "\nmirrormq_queue_messages_ready{"); got != c.shown {
-			t.Errorf("%d queues: %d have series, want %d", c.queues, got, c.shown)
+			t.Errorf("with %d queues, %d have series, want %d", c.queues, got, c.shown)
 		}
 		if !strings.Contains(text, fmt.Sprintf("\nmirrormq_queues_without_series %d\n", c.omitted)) {
 			t.Errorf("%d queues: the metrics lack the line mirrormq_queues_without_series %d", c.queues, c.omitted)

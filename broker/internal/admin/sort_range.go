@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// sortRange sorts items partially: only items[first:last] is sure to be the same as after a full
+// sortRange sorts a slice partially: only items[first:last] is sure to be the same as after a full
 // sort. sortRange is a quicksort that skips partitions outside that range, so a short range takes
 // O(n). After too many bad pivots it falls back to a full sort.
 func sortRange[T any](items []T, first, last int, compare func(a, b T) int) {

@@ -97,7 +97,7 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	all := testing.AllocsPerRun(100, find)
 	route := testing.AllocsPerRun(100, func() { _, _ = c.routes.make(c, exchange, key, nil) })
 	if remembered := all - route; remembered > 3 { // Caching allocates the map, its first entries and the key.
-		t.Errorf("%v allocations to make a route, and %v to cache it; want at most 3 to cache it", route, remembered)
+		t.Errorf("making a route takes %v allocations and caching it takes %v; want at most 3 for caching", route, remembered)
 	}
 	if c.routes.last.counts != counts {
 		t.Error("the exchange got new counters, want the same ones")
@@ -105,7 +105,7 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 }
 
 // If nobody uses the HTTP API, CountExchanges is never called. The counts of deleted exchanges must
-// be dropped without it.
+// be dropped even without that call.
 func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	s := newTestServer(topology.New(), nil)
 	for i := range 3 * fewExchanges {
@@ -120,6 +120,6 @@ func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	list := []httpapi.Exchange{{Vhost: "/"}, {Vhost: "/", Name: "amq.topic"}}
 	s.CountExchanges(list)
 	if list[0].MessageStats.PublishIn != 3*fewExchanges || list[1].MessageStats.PublishIn != 0 || s.exchanges.size.Load() != 1 {
-		t.Errorf("the exchanges are %+v, and %d have counters; want all publishes on the first exchange, and counters for 1", list, s.exchanges.size.Load())
+		t.Errorf("the exchanges are %+v, and %d have counters; want all publishes on the first exchange, and counters for 1 exchange", list, s.exchanges.size.Load())
 	}
 }

@@ -129,7 +129,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 		first := m.Copies[i]
 		to, wanted := e.targets[first.Queue]
 		if !wanted {
-			continue // The queue is not selected or was deleted during the backup, or this copy was already added.
+			continue // The queue is not selected, or it was deleted during the backup, or this copy was already added.
 		}
 		queues := []entry.QueueID{to.id}
 		quorum := to.quorum

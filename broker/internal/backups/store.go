@@ -1,7 +1,7 @@
 // Package backups makes backups of the running cluster, and restores them. Package internal/backup
 // defines their format.
 //
-//	backup   1. capture all queue groups, each at one committed index   bodies.Source.Backlog
+//	backup   1. capture all queue groups, each at one committed index (bodies.Source.Backlog)
 //	         2. then capture the topology, so that it has a record of every captured queue
 //	         3. write the topology, and the groups' messages one after the other
 //	restore  1. read the topology, and compare it with the current one to make a plan
@@ -13,9 +13,9 @@
 // log until they are read: see queuegroup.Capture.
 //
 // A backup does not include producers' sequence numbers. Each group tracks these numbers for its own
-// queues, and a restored queue may be assigned to another group. If the numbers were restored, that
-// group could drop a resent publish as a duplicate, although the publish had reached only some of
-// the group's queues.
+// queues, and a restored queue may be assigned to another group. Suppose that the numbers were
+// restored, and that a publish had reached only some of that group's queues. If the producer resent
+// the publish, the group could drop it as a duplicate, and the other queues would never get it.
 package backups
 
 import (

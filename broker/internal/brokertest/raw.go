@@ -250,7 +250,7 @@ func (c *Raw) ExpectSilence() {
 	Call[*amqp.ChannelFlowOk](c, &amqp.ChannelFlow{Active: true})
 }
 
-// ExpectChannelError expects channel.close with code and text, and answers it.
+// ExpectChannelError expects channel.close with the given code and text, and answers it.
 func (c *Raw) ExpectChannelError(code uint16, text string) {
 	c.T.Helper()
 	m := Receive[*amqp.ChannelClose](c, 1)
@@ -260,7 +260,7 @@ func (c *Raw) ExpectChannelError(code uint16, text string) {
 	c.Send(1, &amqp.ChannelCloseOk{})
 }
 
-// ExpectConnectionError expects connection.close with code and text, answers it, and
+// ExpectConnectionError expects connection.close with the given code and text, answers it, and
 // expects the broker to close the socket.
 func (c *Raw) ExpectConnectionError(code uint16, text string) {
 	c.T.Helper()
@@ -343,7 +343,7 @@ func (c *Raw) ExpectAck(tag uint64) {
 	}
 }
 
-// ExpectAcks receives the confirms for the tags from first to last. One ack may cover several tags.
+// ExpectAcks receives the confirms for an inclusive range of tags. One ack may cover several tags.
 // Confirms for different queues may arrive in any order.
 func (c *Raw) ExpectAcks(first, last uint64) {
 	c.T.Helper()

@@ -27,14 +27,14 @@ type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
 	queuedBytes int
-	// announcing is held while this broker's status is sent: see announceStatus.
+	// This mutex is held while this broker's status is sent: see announceStatus.
 	announcing sync.Mutex
 }
 
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// SendTo sends a gateway's or leader's message, in order. It returns false if the message was
-// dropped because the link is broken or its queue is full. The stream then has a gap.
+// SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
+// because the link is broken or its queue is full. In that case the stream of messages has a gap.
 func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
 	buffer := encodeBuffers.Get().(*[]byte)
 	*buffer = m.Append(append((*buffer)[:0], direction))
@@ -86,8 +86,8 @@ func (l *link) clear() {
 	l.queue, l.queuedBytes = nil, 0
 }
 
-// Room reports whether size bytes of submissions or bodies may be sent to a broker now. When
-// it returns false, the backbone calls LinkWritable later.
+// Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
+// now. If Room returns false, the backbone calls LinkWritable later.
 func (c *Cluster) Room(to string, size int) bool {
 	l := c.links.Get(to)
 	l.mu.Lock()

@@ -22,7 +22,7 @@ func (c *Cluster) beat() {
 	}
 }
 
-// quietBeat returns the beat that the backbone attaches to its hellos, or nil.
+// quietBeat returns the heartbeat that the backbone attaches to its hello messages, or nil.
 func (c *Cluster) quietBeat() []byte {
 	if !c.beater.Quiescent() {
 		return nil
@@ -31,7 +31,7 @@ func (c *Cluster) quietBeat() []byte {
 	return datagram
 }
 
-// Datagram handles beats and elector messages.
+// Datagram handles heartbeats and elector messages.
 func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	if c.peers.wiped(from) {
@@ -72,8 +72,8 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	}
 }
 
-// observeLeader records a group's leader and reports whether the term is new. It does so only if
-// the local raft node can't know the leader, because the local copy is absent, new, or being
+// observeLeader records a group's leader and reports whether the term is new. It records the leader
+// only if the local raft node can't know the leader, because the local copy is absent, new, or being
 // dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
@@ -84,7 +84,7 @@ func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool 
 	return true
 }
 
-// Message handles a message from a link, and calls the backbone's Consumed once it is processed.
+// Message handles a message from a link. It calls the backbone's Consumed after it has handled the message.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	consumed := func() { c.backbone().Consumed(class, from, len(payload)) }
@@ -176,7 +176,8 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func())
 }
 
 // sendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
-// The gateway must then resume its session. sendRefusals asks it to do so once the link works again.
+// After a loss, the gateway must resume its session. sendRefusals asks the gateway to do so once the
+// link works again.
 func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	if c.SendTo(to, gateway.ToGateway, m) {
 		return true

@@ -31,8 +31,8 @@ func ReadOpened(data string) (address, secret string, err error) {
 	return o.Backbone, o.Secret, err
 }
 
-// KeepOpened writes openedFile durably. The file takes effect only once the stored members also
-// contain the backbone address.
+// KeepOpened writes openedFile durably. The file takes effect only once the stored member list also
+// contains the backbone address.
 func KeepOpened(data, address, secret string) error {
 	content, _ := json.Marshal(opened{address, secret}) // Can't fail for this type.
 	return writeDurably(filepath.Join(data, openedFile), append(content, '\n'))

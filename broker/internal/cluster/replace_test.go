@@ -29,8 +29,8 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 	}
 }
 
-// A broker that comes back without its data gets MsgWiped. It is not trusted until it is
-// readmitted.
+// A broker that comes back without its data receives the message MsgWiped. The broker is not trusted
+// until it is readmitted.
 func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2 := n["b1"], n["b2"]

@@ -29,7 +29,7 @@ type Job struct {
 	rest   []entry.Range
 
 	// Guarded by Worker.mu.
-	number  uint64 // ascending in the order of Take
+	number  uint64 // jobs are numbered in the order in which Worker.Take received them
 	backlog *backlog
 	merged  bool // backlog.merge has processed this job
 	open    int  // submissions in flight, plus 1 until the worker has handled the job
@@ -76,8 +76,8 @@ func cutRanges(ranges []entry.Range, n uint64) (head, rest []entry.Range) {
 	return head, nil
 }
 
-// rangesFrom returns the tail of ranges that starts at id. The ranges are in order of death, which
-// may differ from the order of ids.
+// rangesFrom returns the part of the ranges that starts at the given id. The ranges are in the order
+// in which the messages died, which may differ from the order of ids.
 func rangesFrom(ranges []entry.Range, id entry.MessageID) (rest []entry.Range) {
 	for i, r := range ranges {
 		if r.First <= id && id <= r.Last {

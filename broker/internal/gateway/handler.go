@@ -10,14 +10,14 @@ type Handler interface {
 	// NoteSettled removes the messages that a submission settles from their channels. It is called
 	// before the loop gets the submission.
 	NoteSettled(*Session, *Message)
-	// AwaitRequeued pauses the consumers whose messages a submission requeues, until the requeue is
-	// applied. It is called once the loop has the submission.
+	// AwaitRequeued pauses the consumers whose messages are requeued by a submission, until the
+	// requeue is applied. It is called once the loop has the submission.
 	AwaitRequeued(*Message)
 
 	// Suspend stops deliveries to a session. The session keeps its unacked messages.
 	Suspend(*Session)
-	// BeginResume transfers to s the state of an earlier session of the same Client. Until
-	// FinishResume, s stays suspended and reports its consumers and unacked messages.
+	// BeginResume gives a new session the state of an earlier session of the same Client. Until
+	// FinishResume, the new session stays suspended and reports its consumers and unacked messages.
 	BeginResume(s, earlier *Session)
 	// FinishResume is called when the session has reported its state and its resubmissions are
 	// applied. Any unsettled delivery that the session did not report was lost in transit.

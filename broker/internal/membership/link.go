@@ -20,7 +20,7 @@ import (
 const MinSecret = 16
 
 // Link holds the settings with which this broker reaches the other brokers. The settings change when
-// this broker joins a cluster, or when a standalone broker is opened so that others can join it.
+// this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
 type Link struct {
 	data       string
 	config     atomic.Pointer[backbone.Config]

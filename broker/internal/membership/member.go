@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// changeTimeout is how long a change of the members may take before it is tried again.
+// changeTimeout is how long a change of the member list may take before it is tried again.
 const changeTimeout = 5 * time.Second
 
 // Config holds a Member's dependencies on the rest of the broker.
@@ -31,7 +31,7 @@ type Config struct {
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Copies   Copies
-	// KeepMembers persists the members for the next start.
+	// KeepMembers persists the member list for the next start.
 	KeepMembers func(*topology.Members) error
 	Logger      *slog.Logger
 }
@@ -40,7 +40,7 @@ type Config struct {
 type Member struct {
 	Config
 	name           string
-	membersChanged chan struct{} // holds a token after the members change
+	membersChanged chan struct{} // holds a token after the member list has changed
 	aligning       chan struct{} // holds a token while copies are being opened or closed
 }
 
@@ -49,7 +49,7 @@ func New(c Config) *Member {
 	return &Member{Config: c, name: c.Layout.Self(), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1)}
 }
 
-// SetMembers is called when the members in the local topology change.
+// SetMembers is called when the member list in the local topology changes.
 func (m *Member) SetMembers(members *topology.Members) {
 	m.Cluster.SetMembers(members)
 	if !m.Cluster.IsMember() {
@@ -58,7 +58,7 @@ func (m *Member) SetMembers(members *topology.Members) {
 	m.Wake()
 }
 
-// Wake makes Follow check the members again.
+// Wake makes Follow check the member list again.
 func (m *Member) Wake() {
 	select {
 	case m.membersChanged <- struct{}{}:
@@ -66,12 +66,12 @@ func (m *Member) Wake() {
 	}
 }
 
-// errParting means that the members can't be persisted yet. If they were persisted now, this broker
+// errParting means that the member list can't be persisted yet. If it were persisted now, this broker
 // could not reach a removed broker after a restart.
 var errParting = errors.New("the vote of a broker that was removed may still be needed")
 
-// persistMembers persists the members for the next start. It keeps the old list while a removed
-// broker's vote may be needed, because that broker must remain able to restart and to be reached.
+// persistMembers persists the member list for the next start. It keeps the old list while a removed
+// broker's vote may be needed, because that broker must still be able to restart and to be reached.
 func (m *Member) persistMembers() error {
 	members := m.Layout.Members()
 	if m.Cluster.Parting() {
@@ -80,8 +80,8 @@ func (m *Member) persistMembers() error {
 	return m.KeepMembers(members)
 }
 
-// Follow runs until the broker stops. Whenever the members change, it persists them, and opens or closes
-// this broker's copies to match them.
+// Follow runs until the broker stops. Whenever the member list changes, Follow persists it, and opens
+// or closes this broker's copies to match it.
 func (m *Member) Follow() {
 	var retry <-chan time.Time
 	for {
@@ -121,7 +121,7 @@ func (m *Member) AddGroups(n int) {
 	}
 }
 
-// change makes one attempt to change the members in the topology.
+// change makes one attempt to change the member list in the topology.
 func (m *Member) change(ctx context.Context, f func(*topology.Members) (*topology.Members, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()

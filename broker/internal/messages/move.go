@@ -32,8 +32,8 @@ type Move struct {
 	User        string // "" for a local operator, who needs no permissions
 	Vhost, From string
 	Selection
-	Until entry.MessageID   // the last message to move; 0 for the queue's current last message
-	IDs   []entry.MessageID // if not empty, only these messages move; ascending
+	Until entry.MessageID   // the last message to move; 0 selects the queue's current last message
+	IDs   []entry.MessageID // in ascending order; if not empty, only these messages move
 	// To is the target queue. If it is "", each message goes back to the queue that its newest x-death
 	// entry lists, with the exchange and routing key from that entry.
 	To string
@@ -44,9 +44,9 @@ type Moved struct {
 	Part
 	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// WithoutQueue counts messages that have no target queue. They stay in the source queue. Refused
-	// counts messages whose target queue was full. They also stay in the source queue, unless the target
-	// queue dead-lettered them.
+	// WithoutQueue counts messages that have no target queue. They stay in the source queue. The field
+	// Refused counts messages whose target queue was full. They also stay in the source queue, unless
+	// the target queue dead-lettered them.
 	WithoutQueue, Refused int
 }
 

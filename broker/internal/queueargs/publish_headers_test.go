@@ -73,7 +73,7 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 		p := amqp.Properties{Headers: amqp.Table{"a": "b", producerKey: name, sequenceKey: sequence}}
 		raw := p.Append(nil)
 		if o, err := k.ParseHeaders(raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atMajority || err != nil {
-			t.Errorf("sequence of type %T: got %+v, %v; want the producer, sequence 7 and the majority", sequence, o, err)
+			t.Errorf("sequence of type %T: got %+v, %v; want the producer's name, sequence 7 and the quorum 'majority'", sequence, o, err)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
 			t.Errorf("sequence of type %T: got %v allocations, want none", sequence, n)

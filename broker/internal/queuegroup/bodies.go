@@ -66,9 +66,9 @@ func (g *Group) releaseBodies() {
 }
 
 // maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a copy of
-// the group. If the bodies are not sent, that broker reads them from its copy. The leader must then
-// send every entry and every new commit index to that copy without delay (see lazy appends in
-// package replicate). Up to this size, sending the bodies is cheaper.
+// the group. If the bodies are not sent, that broker reads them from its copy. For that to work, the
+// leader must send every entry and every new commit index to that copy without delay (see lazy appends
+// in package replicate). Up to this size, it is cheaper to send the bodies with the deliveries.
 const maxInlineToCopy = 16 << 10
 
 // inlineBodies returns the bodies to send along with deliveries. It returns them only if the

@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// scanInterval is how often the worker checks for queues with messages to carry.
+// scanInterval is how often the worker checks for relocated queues whose messages must still be
+// carried (moved) to the new group.
 const scanInterval = time.Second
 
 // Config holds a Worker's dependencies.
@@ -28,12 +29,13 @@ type Config struct {
 	// Quorum returns the ack quorum for a queue's carried messages.
 	Quorum func(*topology.Queue) replicate.Quorum
 	// IsFlushed reports whether every broker has finished the publishes that it routed before the
-	// topology entry at index.
+	// topology entry with the given index.
 	IsFlushed func(index uint64) bool
 	// Finish records in the topology that a queue's former group has none of its messages.
 	Finish func(context.Context, *topology.Queue) error
-	// Keep is the minimum time for which a former group keeps a queue. It lets a broker's own
-	// publishes, such as dead letters, reach the group that they were routed to. Zero means a minute.
+	// Keep is the minimum time for which a former group keeps a queue. During that time, a broker's own
+	// publishes, such as dead letters, can still reach the group that they were routed to. Zero means
+	// a minute.
 	Keep   time.Duration
 	Logger *slog.Logger
 }
@@ -90,8 +92,8 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 }
 
-// scan starts carriers for relocated queues, and stops the carriers of groups that this broker no
-// longer leads.
+// scan starts a carrier (a goroutine that moves the messages) for each relocated queue, and stops
+// the carriers of groups that this broker no longer leads.
 func (w *Worker) scan(ctx context.Context) {
 	var relocating []*topology.Queue
 	w.config.View(func(s *topology.State) { relocating = s.Relocating() })

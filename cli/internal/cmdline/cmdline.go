@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
-// Run gives app the settings that all commands share, and executes a command line. A wrong
-// command line yields an error with a hint.
+// Run gives the application the settings that all commands share, and executes a command line. A
+// wrong command line yields an error with a hint.
 func Run(ctx context.Context, app *cli.App, args []string) error {
 	app.HideVersion, app.HideHelpCommand, app.EnableBashCompletion = true, true, true
 	app.DisableSliceFlagSeparator = true // --header 'a=1,2' is one header.
@@ -160,7 +160,7 @@ func commandPath(app *cli.App, args []string) string {
 	return path
 }
 
-// TakesValue reports whether arg is a flag of command whose value is the next argument.
+// TakesValue reports whether arg is one of the command's flags and takes the next argument as its value.
 func TakesValue(command *cli.Command, arg string) bool {
 	_, isBool := FlagOf(command, arg).(*cli.BoolFlag)
 	return FlagOf(command, arg) != nil && !isBool && !strings.Contains(arg, "=")

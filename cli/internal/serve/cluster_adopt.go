@@ -64,7 +64,7 @@ func (b *localBroker) successor(ctx context.Context) *os.Process {
 }
 
 // provesItself reports whether the broker that wrote the access file still runs. The file may be
-// left from a crash or a copied directory, and its pid may now belong to another program.
+// left from a crash or a copied directory, and the pid in the file may now belong to another program.
 func provesItself(ctx context.Context, access *localaccess.Access) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adoptProofTime)
 	defer cancel()

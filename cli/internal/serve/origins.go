@@ -45,9 +45,9 @@ func (o origins) add(flag, value, from string) {
 	}
 }
 
-// locate prefixes each line of err with the origin of the flag that the line is about. Such a line
-// either begins with the flag's name ("--frame-max 1: …", "frame max 1: …"), or contains the path
-// that the flag was set to.
+// locate prefixes each line of an error with the origin of the flag that the line is about. Such a
+// line either begins with the flag's name ("--frame-max 1: …", "frame max 1: …"), or contains the
+// path that the flag was set to.
 func (o origins) locate(err error) error {
 	if err == nil || len(o.flags) == 0 {
 		return err
@@ -84,7 +84,7 @@ func (o origins) of(text string) (from string) {
 
 // misspeltVariables maps each misspelt MIRRORMQ_ variable to the name that was probably intended.
 func misspeltVariables(c *cli.Context) map[string]string {
-	known := []string{"MIRRORMQ_URL", "MIRRORMQ_API"} // Other commands read them.
+	known := []string{"MIRRORMQ_URL", "MIRRORMQ_API"} // Other commands read these two variables.
 	for _, f := range c.Command.Flags {
 		known = append(known, envName(f.Names()[0])...)
 	}

@@ -24,7 +24,7 @@ var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	queues, connections = 50_000, 5_000
-	// watched is how long the broker's CPU time is measured, once with the page open and once without.
+	// watched is the length of one measurement of the broker's CPU time, with or without the page open.
 	watched = time.Minute
 )
 
@@ -60,7 +60,7 @@ func TestMeasureThePage(t *testing.T) {
 		t.Logf("first view of %s: %d ms, %d bytes", seen.View, seen.MS, seen.Bytes)
 	}
 	with := cost(t, broker)
-	t.Logf("the broker takes %.2f %% of a core, and %.2f %% with the page open", without, with)
+	t.Logf("the broker takes %.2f %% of a core with the page closed, and %.2f %% with the page open", without, with)
 	must(t, page.Process.Signal(syscall.SIGTERM))
 	_ = page.Wait() // Returns an error, because a signal ended the process.
 }

@@ -26,7 +26,7 @@ const caughtUp = 32
 // CaughtUp reports whether the mirror has all of its leader's entries that are not in flight.
 func (m Mirror) CaughtUp() bool { return m.Heard && !m.Behind && m.Lag <= caughtUp }
 
-// Mirror asks b, the leader of a group, for the status of that group's mirror on another broker.
+// Mirror asks b, which must lead the group, for the status of the group's mirror on the given broker.
 func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, error) {
 	var v struct {
 		Groups []struct {
