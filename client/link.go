@@ -20,7 +20,7 @@ type link struct {
 	config    *Config
 	logger    *slog.Logger
 	endpoints *endpoints
-	// prepare makes a new connection ready for use by repeating the client's declarations.
+	// prepare repeats the client's declarations on a new connection, which is then ready for use.
 	prepare func(context.Context, *session) error
 	notify  func(Status)
 	counts  *counters
@@ -161,7 +161,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 
 // round tries each broker once. It stops if a broker refuses the login or the vhost, since all other
 // brokers would do the same. A broker may refuse a login by just closing the socket. But a dying
-// broker also closes the socket, so a closed socket counts as a refusal only at the second broker.
+// broker also closes the socket, so this counts as a refusal only after two brokers have done it.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0

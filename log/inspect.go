@@ -14,7 +14,7 @@ type RecordInfo struct {
 	File        string // path of the segment
 	Offset      int64  // offset of the record in File
 	Sequence    uint64 // the record's number in the log, from 1
-	Kind        string // entry, moved, hardstate, synced, front, refill
+	Kind        string // one of "entry", "moved", "hardstate", "synced", "front" and "refill"
 	Group       entry.GroupID
 	Term, Index uint64
 	EntryKind   uint8     // Entry.Kind, if the record holds an entry
@@ -29,8 +29,8 @@ type Report struct {
 	Records     int
 	Checkpoints int
 	Bytes       int64   // total size of the segments
-	LiveBytes   int64   // upper bound of the live part of Bytes
-	TornBytes   int64   // size of the torn tail, which Open would cut off
+	LiveBytes   int64   // upper bound of the bytes that are still needed
+	TornBytes   int64   // size of the torn tail (a partly written end), which Open would cut off
 	Damaged     []error // each error is a *DamagedError
 }
 
@@ -95,8 +95,8 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	return 0, nil
 }
 
-// gapError is a gap between segments. A gap among the segments that compaction has already dropped
-// is not damage: it means that a power failure undid the removal of only some of those segments.
+// gapError reports a gap between segments. A gap is not damage if compaction has already dropped
+// the segments up to it. In that case a power failure undid the removal of only some of them.
 type gapError struct {
 	DamagedError
 	end uint64

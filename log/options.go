@@ -10,16 +10,16 @@ import (
 type Policy uint8
 
 const (
-	// Always syncs every group commit before its appends are done, so confirmed appends survive a
-	// power failure. It is the default.
+	// Always is the default policy. It syncs each group commit before the appends in it are reported
+	// as done, so confirmed appends survive a power failure.
 	Always Policy = iota
-	// Interval syncs every FsyncInterval: a power failure loses the appends confirmed in the last
-	// interval. A crash of the process alone loses nothing. Terms and votes are synced as with
-	// Always.
+	// Interval is the policy that syncs every FsyncInterval. A power failure loses the appends that
+	// were confirmed in the last interval. A crash of only the process loses nothing. Terms and votes
+	// are synced as with the policy Always.
 	Interval
-	// With the policy Never, the log syncs only at the end of each segment and leaves the rest to the
+	// Never is the policy that syncs only at the end of each segment, and leaves the rest to the
 	// operating system. A power failure loses at most the appends in the newest segment. Terms and
-	// votes are synced as with Always.
+	// votes are synced as with the policy Always.
 	Never
 )
 
@@ -62,7 +62,7 @@ type Options struct {
 	// SegmentBytes is the size at which a segment ends and the next one begins. A
 	// segment's last record may extend beyond that size. Default 8 MiB.
 	SegmentBytes int
-	// Fsync decides when appends become durable. Default Always.
+	// Fsync decides when appends become durable. The default is the policy Always.
 	Fsync Policy
 	// FsyncInterval is the interval of the policy Interval. Default 100 ms.
 	FsyncInterval time.Duration

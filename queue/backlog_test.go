@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// applyOps applies ops as one submission at time now.
+// applyOps applies ops as one submission at the given time.
 func (m *Machine) applyOps(now time.Duration, ops []byte) {
 	must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, int64(now)), 0, 0, ops), new(Effects)))
 }
@@ -79,8 +79,8 @@ func TestABacklogReportsTheStateOfEachMessage(t *testing.T) {
 	}
 }
 
-// The test makes random changes, takes a backlog and restores it into another group. That group must
-// then have the same messages in the same order.
+// The test makes random changes, takes a backlog (the messages for a backup) and restores it into
+// another group. That group must then have the same messages in the same order.
 func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))

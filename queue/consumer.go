@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// ChannelID is a channel of some connection. Unacked messages belong to it.
+// ChannelID identifies a channel of a connection. Unacked messages belong to a channel.
 type ChannelID uint64
 
 // ConsumerID identifies a consumer, and is unique in its group. 0 means no consumer.
@@ -19,32 +19,32 @@ type Consumer struct {
 	Queue        entry.QueueID
 	NoAck        bool
 	Exclusive    bool
-	Prefetch     uint32 // limit on unacked deliveries, 0: none; ignored with NoAck
-	MaxUnwritten uint32 // limit on deliveries that wait for Credit, 0: none
+	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
+	MaxUnwritten uint32 // limit on deliveries that wait for Dispatcher.Credit, or 0 for none
 	Priority     int32  // higher is served first
 	Precedence   uint64 // from an earlier leader's Dispatcher.Precedence; 0 for a new consumer
 }
 
-// consumer is a Consumer and its delivery state. Messages fetched with Get belong to a placeholder
-// consumer (see forGet), of which there is one per channel and queue. The dispatcher never chooses a
-// placeholder for a delivery.
+// consumer is a Consumer and its delivery state. Messages fetched with Dispatcher.Get belong to a
+// placeholder consumer (see forGet). There is one placeholder for each channel and queue. The
+// dispatcher never chooses a placeholder for a delivery.
 type consumer struct {
 	Consumer
 	queue        *dispatchQueue
 	channel      *channel
 	slot         uint32   // the number that stands for this consumer in dispatchQueue.owners
 	unacked      uint32   // unsettled deliveries, not counting NoAck
-	unwritten    uint32   // deliveries that wait for Credit
-	forGet       bool     // it is the placeholder for Get
+	unwritten    uint32   // deliveries that wait for Dispatcher.Credit
+	forGet       bool     // this is the placeholder consumer for Dispatcher.Get
 	detached     bool     // the consumer is gone, but its channel still holds some of its deliveries
 	woken        bool     // the consumer left channel.waiting and has received nothing since
 	pauses       uint32   // see Dispatcher.Pause
-	lostAnswers  []uint64 // if forGet is set: Get responses that were lost in transit
+	lostAnswers  []uint64 // if forGet is set: the responses to basic.get that were lost in transit
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
-	// list is the list in which the consumer waits: its priority's list in dispatchQueue.serviceQueue,
-	// or channel.waiting. It is nil while the consumer's own limits allow no delivery.
+	// list is where the consumer waits: its priority's list in dispatchQueue.serviceQueue, or
+	// channel.waiting. It is nil while the consumer's own limits allow no delivery.
 	list       *consumerList
 	prev, next *consumer
 }
@@ -142,18 +142,18 @@ func (c *consumer) leaveList() {
 // dispatchQueue is a queue as the dispatcher sees it.
 //
 // Invariants: the two tables below hold disjoint sets of the queue's messages. Each priority level
-// has a cursor. Requeued messages are below their level's cursor, and every message below the cursor
-// is in one of the two tables. So a message is ready if it is requeued, or if it is at or above the
-// cursor and has no owner.
+// has a cursor, which is a message id. Requeued messages are below their level's cursor, and every
+// message below the cursor is in one of the two tables. So a message is ready if it is requeued, or
+// if it is at or above the cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
-	owners   table[uint32]   // owner of each message that is not ready: a consumer's slot, or the constant settling or requeuing
+	owners   table[uint32]   // for each message that is not ready, its owner: a consumer's slot, or one of the constants below
 	requeued table[uint8]    // requeued messages, which are ready again
 	top      dispatchLevel   // the highest priority
 	lower    []dispatchLevel // the other priorities, highest first
 
-	// serviceQueue has the consumers that can receive: a list for each of their
-	// priorities, highest first.
+	// serviceQueue holds the consumers that can receive a delivery. It has one list for each consumer
+	// priority, highest first.
 	serviceQueue []*consumerList
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
@@ -161,32 +161,32 @@ type dispatchQueue struct {
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 
-	pending       bool // in Dispatcher.pending
+	pending       bool // the queue is listed in Dispatcher.pending
 	awaitsReserve bool // the next ready message lies above the high-water mark
 
 	// For a queue whose messages expire:
-	expiry      int64 // when Removable next checks the queue. Invariant: <= the first ready message's expiry
+	expiry      int64 // when Removable next checks the queue; never later than the first ready message's expiry
 	heapIndex   int   // position in Dispatcher.expiries, from 1; 0 if absent
-	newExpiring bool  // in Dispatcher.newExpiring
+	newExpiring bool  // the queue is listed in Dispatcher.newExpiring
 
 	// For a queue of limited length:
-	unackedSizes     table[uint32] // with a byte limit: body size + 1 of each owned message
-	unackedBytes     uint64        // their sum
-	overLength       bool          // in Dispatcher.overLength
-	unackedChanged   bool          // in Dispatcher.unackedChanged
-	proposed         totals        // changes of the unacked count that are proposed and not applied; negative values wrap around
+	unackedSizes     table[uint32] // 1 + the body size of each message that has an owner; used only with a byte limit
+	unackedBytes     uint64        // the total body size of those messages
+	overLength       bool          // the queue is listed in Dispatcher.overLength
+	unackedChanged   bool          // the queue is listed in Dispatcher.unackedChanged
+	proposed         totals        // changes of the unacked count that are proposed but not yet applied; negative values wrap around
 	proposedCapacity uint64        // the capacity that was reported last
 
 	removable    [causeCount][]entry.Range // messages that the next call of Removable reports; they are marked as settling
-	hasRemovable bool                      // in Dispatcher.removable
+	hasRemovable bool                      // the queue is listed in Dispatcher.removable
 }
 
 // These constants are the owners of messages that are not ready. Consumers have slots, which are
 // numbered from firstSlot on.
 const (
-	settling  = 1 // awaits a Settle: acked, rejected, delivered without ack, or removable
-	requeuing = 2 // awaits a Requeue that this leader proposed
-	firstSlot = 3 // delivered to the consumer with that slot
+	settling  = 1 // the message awaits a Settle op: it is acked, rejected, delivered without ack, or removable
+	requeuing = 2 // the message awaits a Requeue op that this leader proposed
+	firstSlot = 3 // from this value on: the message was delivered to the consumer with that slot
 )
 
 // consumersAt returns the list in serviceQueue that holds the consumers of the given priority.

@@ -2,8 +2,8 @@ package replicate
 
 import "sync/atomic"
 
-// Budget bounds the memory of several groups' Rings, in total and per ring. It is safe for
-// concurrent use.
+// Budget bounds the memory of several groups' Rings (caches of recent entries), in total and per
+// ring. It is safe for concurrent use.
 type Budget struct {
 	limit, each int64
 	// idleBytes is how many bytes the ring of a quiet group keeps, so that a briefly absent mirror is
@@ -28,14 +28,14 @@ func NewBudget(limit, each int64) *Budget {
 
 // share returns the byte limit for a ring that now holds the given number of bytes. The ring may use
 // the space that the other rings leave free, and always at least an equal share of the budget. The
-// other rings shrink on their next append or when they go quiet. Until then the total may exceed the
-// limit, but stays below twice the limit.
+// other rings shrink on their next append or when their groups become quiet. Until then the total
+// may exceed the limit, but stays below twice the limit.
 func (b *Budget) share(own int64) int64 {
 	return min(b.each, max(b.limit-(b.held.Load()-own), b.limit/max(b.rings.Load(), 2)))
 }
 
 // ForgetRecent evicts the applied entries that were already in the Ring at the previous call,
-// except for a small remainder. It evicts nothing if the group has been busy since that call, because
-// each lagging consumer would then read the evicted entries from disk. If it returns true, the owner
-// calls it again in a few seconds. If it returns false, the owner waits for the next Config.OnRecent.
+// except for a small remainder. It evicts nothing if the group has been busy since that call,
+// because each lagging consumer would then read the evicted entries from disk. If the result is
+// true, call ForgetRecent again in a few seconds. If it is false, wait until Config.OnRecent is called.
 func (n *Node) ForgetRecent() (more bool) { return n.ring.forget(n.applied.Index) }

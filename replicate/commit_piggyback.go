@@ -10,11 +10,12 @@ import (
 )
 
 // Commit piggybacking. raft sends an empty append whenever the commit index advances. When
-// publishes come one at a time, such appends are half of a leader's messages, yet a mirror whose
-// broker has no consumers does not need them at once. Config.PiggybackCommits delays such an append
-// until SendCommits, the next tick, or the next append with entries, which carries the commit index too.
+// publishes come one at a time, such appends are half of a leader's messages. But a mirror whose
+// broker has no consumers does not need them at once. With Config.PiggybackCommits, such an append
+// is delayed until the next call of SendCommits, the next tick, or the next append with entries.
+// An append with entries also carries the commit index.
 
-// delayAppends moves appends that may wait from the outbox to delayedAppends. It merges each
+// delayAppends moves the appends that can be delayed from the outbox to delayedAppends. It merges each
 // outgoing append with the delayed append for the same mirror. A probe is never delayed, because
 // raft sends nothing else to the probed mirror until that mirror responds.
 func (n *Node) delayAppends() {

@@ -31,9 +31,9 @@ const (
 	// jetStreamAckWait is how long a publish waits for its ack before it is sent
 	// again. By default nats.go waits forever.
 	jetStreamAckWait = 2 * time.Second
-	// jetStreamRedeliver is how long a message may stay unacked before it is redelivered, mainly
-	// after a leader dies. It must be shorter than a run's wait for missing messages; JetStream's
-	// default is 30 s.
+	// jetStreamRedeliver is how long a message may stay unacked before it is redelivered, which happens
+	// mainly after a leader dies. It must be shorter than the time for which a run waits for missing
+	// messages. JetStream's default is 30 s.
 	jetStreamRedeliver = 10 * time.Second
 	// jetStreamPending is nats.go's limit on unconfirmed messages. It exceeds any window, because the
 	// load generator enforces the window itself.
@@ -70,7 +70,7 @@ func dialJetStream(url string) (*natsConn, error) {
 	return c, nil
 }
 
-// Failed is part of Publisher and Consumer.
+// Failed implements Publisher and Consumer.
 func (c *natsConn) Failed() <-chan error { return c.failed }
 
 // Close sends what is buffered and closes the connection.
@@ -78,7 +78,7 @@ func (c *natsConn) Close() error {
 	if c.closing.Swap(true) {
 		return nil
 	}
-	// If the server is gone the flush fails, but Failed has already reported that.
+	// If the server is gone, the flush fails. The method Failed has already reported that loss.
 	_ = c.conn.FlushTimeout(time.Second)
 	c.conn.Close()
 	<-c.closed
@@ -245,7 +245,7 @@ func (r Route) stream() string {
 	return r.Queue
 }
 
-// outcome waits for the oldest publish to be settled; ok is false after Close.
+// outcome waits for the result of the oldest publish. The second result is false after Close.
 func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	select {
 	case future := <-p.pending:
@@ -274,7 +274,7 @@ func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
 	}) == nil
 }
 
-// Publish copies the body: nats.go may send a message a second time.
+// Publish sends a copy of the body, because nats.go may send a message a second time.
 func (p *jetStreamPublisher) Publish(_ bool, body []byte) error {
 	future, err := p.js.PublishMsgAsync(&nats.Msg{Subject: p.subject, Data: slices.Clone(body)})
 	if err != nil {

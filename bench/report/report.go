@@ -52,12 +52,12 @@ type Report struct {
 	// Broker and Scenario identify the run. Brokers is the number of brokers that clients used.
 	Broker, Scenario string
 	Brokers          int
-	// Measured is the length of the measurement. Confirmed and Consumed count the messages during it.
-	// Each message should be consumed Copies times.
+	// Measured is the length of the measurement. The next two fields count the messages that were
+	// confirmed and consumed during it. The field Copies says how often each message should be consumed.
 	Measured            time.Duration
 	Confirmed, Consumed uint64
 	Copies              int
-	// Filled is how long it took to publish a backlog, and Drained is how long it took to consume it.
+	// Filled and Drained are durations: how long it took to publish a backlog, and to consume it.
 	// Both are zero if the run published and consumed at the same time.
 	Filled, Drained time.Duration
 	// Confirm is the time from a publish to its confirm. EndToEnd is the time to its delivery.
@@ -70,31 +70,30 @@ type Report struct {
 	RSS, PeakRSS int64
 	// RestedRSS is the brokers' memory after some time without clients, or 0 if not measured.
 	RestedRSS int64
-	// The next four fields are set only in idle scenarios. Connections and Queues count the unused
-	// connections and queues. Alone is the brokers' resource usage without these connections and
-	// queues, and Connected is the usage with them.
+	// The next four fields are set only in idle scenarios. The first two count the unused connections
+	// and queues. The other two hold the brokers' resource usage, first without and then with these
+	// connections and queues.
 	Connections, Queues int
 	Alone, Connected    Idle
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1
 	// means unknown.
 	Written, Fsyncs int64
-	// Allocations is how many objects the brokers put on their heaps; -1 when
-	// that is not known.
+	// Allocations is the number of the brokers' heap allocations; -1 means unknown.
 	Allocations int64
 	// KilledAt is when a broker was killed. ConfirmGap and DeliveryGap are the longest times without
 	// a confirm and without a delivery after that. All are zero if no broker was killed.
 	KilledAt, ConfirmGap, DeliveryGap time.Duration
 	// Course holds samples of the rates, in time order.
 	Course []Moment
-	// Total counts all messages sent, including the warm-up. Nacked and Redelivered also include the
-	// warm-up.
+	// Total counts all messages sent, including those of the warm-up. The counts of nacked and
+	// redelivered messages also include the warm-up.
 	Total, Nacked, Redelivered uint64
 	// Problems describes each verification failure.
 	Problems []string
 }
 
-// Moment is a sample of the rates, in messages per second. At is the end of its interval, relative
-// to the start of the measurement.
+// Moment is a sample of the rates, in messages per second. Its time is the end of the sampled
+// interval, relative to the start of the measurement.
 type Moment struct {
 	At                  time.Duration
 	Confirmed, Consumed float64

@@ -75,8 +75,8 @@ func (r *randomReader) Read(b []byte) (int, error) {
 }
 
 func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
-	// The texts are RabbitMQ 3.10.8's answers. They differ only for an unknown frame type, which
-	// RabbitMQ refuses only after the payload has arrived.
+	// The texts are RabbitMQ 3.10.8's answers. Our behaviour differs only for an unknown frame type,
+	// which RabbitMQ does not refuse until the payload has arrived.
 	for _, c := range []struct{ name, bytes, text string }{
 		{"bad end marker", "\x03\x00\x01\x00\x00\x00\x03abc\xcd", `FRAME_ERROR - type 3, all octets = <<"abc">>: {invalid_frame_end_marker,205}`},
 		{"bad end marker of a long frame", "\x03\x00\x01\x00\x00\x00\x12" + strings.Repeat("\x01", 18) + "\xcd",
@@ -96,7 +96,7 @@ func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !reader.Buffered() {
-				t.Error("Buffered is false, although the error needs no more bytes")
+				t.Error("Buffered is false, want true, because Next can return the error without reading more bytes")
 			}
 			for range 2 {
 				_, err := reader.Next()

@@ -24,7 +24,7 @@ const (
 	// readBytes is the size of one read. The server never writes more than this at once.
 	readBytes = 64 << 10
 	// batchBytes bounds the total size of the small items that are copied together for one write. A
-	// write costs two goroutine switches, and those take as long as copying 8 KiB.
+	// write costs two goroutine switches, which take as long as copying 8 KiB.
 	batchBytes = 16 << 10
 )
 
@@ -42,12 +42,13 @@ var (
 	errProtocol     = errors.New("backbone: unexpected message from the embedded server")
 )
 
-// local is a minimal NATS client: one class's connection to the embedded server. It replaces nats.go,
-// which passes outgoing messages through one extra goroutine and incoming messages through two, with
-// a copy each time. With this client, the writer's goroutine writes to the server's pipe, and the
-// reader's goroutine calls the handler. A frame is copied only twice: into the server and out of it.
+// local is a minimal NATS client: one traffic class's connection to the embedded server. It replaces
+// nats.go, which passes outgoing messages through one extra goroutine and incoming messages through
+// two, with a copy each time. With this client, the writer's goroutine writes to the server's pipe,
+// and the reader's goroutine calls the handler. A frame is copied only twice: into the server and
+// out of it.
 //
-// local speaks the client protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
+// The client speaks the NATS protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
 // PUB, MSG and HMSG, PING and PONG.
 type local struct {
 	c *conn
@@ -55,8 +56,8 @@ type local struct {
 	// l.pending buffers the items for the next write, and l.line is a buffer for a PUB line. Only the
 	// writer's goroutine uses them.
 	pending, line []byte
-	// requests is the prefix that marks a join request's line. It is nil if this connection receives no
-	// join requests.
+	// requests is the prefix of the protocol line of a join request. It is nil if this connection
+	// receives no join requests.
 	requests []byte
 
 	stop chan struct{}
@@ -171,8 +172,8 @@ func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User) err
 		case "-ERR":
 			return fmt.Errorf("%w: %s", errProtocol, line)
 		case "MSG", "HMSG":
-			// The subscription is already active. This message is dropped, like the messages that were
-			// sent just before the subscription.
+			// A message may arrive here, because the subscription is already active. It is dropped, like
+			// the messages that were sent just before the subscription.
 			size, err := payloadSize(rest)
 			if err != nil {
 				return err
@@ -242,8 +243,8 @@ func (l *local) message(r *bufio.Reader, rest []byte) error {
 	}
 	head, err := r.Peek(min(size, dataFixed))
 	if err == nil && size <= r.Size() && isPart(head, size) {
-		// A partial message is copied straight from the read buffer into the buffer of the whole
-		// message.
+		// A frame with only part of a message is copied straight from the read buffer into the buffer
+		// of the whole message.
 		if part, err := r.Peek(size); err == nil {
 			l.c.receive(part)
 		}
@@ -261,7 +262,7 @@ func (l *local) message(r *bufio.Reader, rest []byte) error {
 	return nil
 }
 
-// request handles a join request. line holds subject, id, reply subject and size.
+// request handles a join request. Its MSG line has the subject, subscription id, reply subject and size.
 func (l *local) request(r *bufio.Reader, line string, size int) error {
 	request := make([]byte, size)
 	if _, err := io.ReadFull(r, request); err != nil {
@@ -366,8 +367,8 @@ func appendPublishLine(dst []byte, i item) []byte {
 	return append(strconv.AppendInt(append(dst, ' '), int64(len(i.bytes)), 10), lineEnd...)
 }
 
-// drop closes the current pipe. Given a non-nil pipe, it does so only if that pipe is still
-// current.
+// drop closes the current pipe. If the argument is not nil, drop acts only if the argument is still
+// the current pipe.
 func (l *local) drop(which net.Conn) {
 	l.mu.Lock()
 	pipe := l.mu.pipe

@@ -2,9 +2,9 @@ package backbone
 
 import "time"
 
-// retireFor is how long an ended epoch is ignored. An epoch identifies one process of a broker, and
-// buffered frames of a dead process may still arrive after the frames of its successor. The time is
-// limited in case a live epoch was retired by mistake.
+// retireFor is how long frames of an ended epoch are ignored. An epoch identifies one process of a
+// broker. Buffered frames of a dead process may still arrive after the frames of its successor. The
+// time is limited because the epoch of a live process may have been retired by mistake.
 const retireFor = 5 * time.Second
 
 // busySilenceFactor multiplies Config.Silence if this process has paused twice within busyFor. On a
@@ -17,7 +17,7 @@ type peer struct {
 	up          bool
 	epoch       uint64 // while up: the epoch of the process that hears this broker
 	incarnation uint64
-	heardAt     time.Time // time of the last hello from p.epoch that showed that the peer hears this broker
+	heardAt     time.Time // when a hello from p.epoch last showed that the peer hears this broker
 
 	seen    uint64 // epoch of the last hello that was not ignored
 	seenAt  time.Time
@@ -53,8 +53,8 @@ func (p *peer) retire(epoch uint64, now time.Time) {
 	p.retired = append(kept, retirement{epoch, now.Add(retireFor)})
 }
 
-// hello handles a hello from the peer. hearsUs is true if the hello echoes this broker's epoch, which
-// shows that the peer hears this broker.
+// hello handles a hello message from the peer. hearsUs is true if the message echoes this broker's
+// epoch, which shows that the peer hears this broker.
 func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) change {
 	if p.isRetired(epoch, now) {
 		return change{}
@@ -102,7 +102,7 @@ func (p *peer) unreachable() change {
 }
 
 // tick detects a silent peer. The second argument is how long this process was paused since the
-// last tick, if at all.
+// last tick, or 0.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)
 	if late > 0 {

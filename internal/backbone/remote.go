@@ -11,12 +11,12 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// remote is one class's connection to the external servers.
+// remote is one traffic class's connection to the external NATS servers.
 type remote struct {
 	nc *nats.Conn
 }
 
-// newRemote connects, and subscribes to this broker's messages and to "no responders".
+// newRemote connects, and subscribes to this broker's messages and to NATS's "no responders" replies.
 // If the servers are unreachable, nats.go retries in the background.
 func newRemote(c *conn) (*remote, error) {
 	config := c.b.config

@@ -33,7 +33,7 @@ func splitBCC(encoded []byte) (messages, section []byte) {
 	return messages, section
 }
 
-// joinBCC restores m's BCC keys from the start of section, and returns the rest of the section.
+// joinBCC restores m's BCC keys from the start of a BCC section, and returns the rest of the section.
 func joinBCC(section []byte, m *Message) (rest []byte, err error) {
 	if len(section) == 0 {
 		return nil, nil

@@ -49,7 +49,7 @@ var (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sectionWriter writes sections. The first write error is sticky.
+// sectionWriter writes sections. After a write error, all later calls return that error.
 type sectionWriter struct {
 	w    io.Writer
 	sum  uint32

@@ -259,8 +259,8 @@ func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 	if _, server := handshake(t, &tls.Config{InsecureSkipVerify: true}, b1.Link()); server == nil {
 		t.Error("a client without a certificate was accepted, want an error")
 	}
-	// An authority also signs certificates for other services. b4's certificate is like those: it names
-	// no broker's host.
+	// An authority also signs certificates for services that are not brokers. b4's certificate is of
+	// that kind: it does not name the host of any broker.
 	c := config(a.Issue("b4"), a.CAFile, &lines{})
 	c.Peers, c.Self = []string{"b1.example"}, "b1.example"
 	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), "not for this broker's host") {
@@ -271,8 +271,8 @@ func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 	if client, _ := handshake(t, elsewhere.Link(), b1.Link()); client == nil || !strings.Contains(client.Error(), "none of the cluster's hosts") {
 		t.Errorf("a certificate for a host outside the cluster: got %v, want an error about the hosts", client)
 	}
-	// If a secret is also required, a joining broker may connect from any host. Outgoing connections
-	// still require a known host.
+	// If brokers must also present a secret, a joining broker (a guest) may connect from any host.
+	// Outgoing connections still require a known host.
 	b1.config.Guests, elsewhere.config.Peers = true, b1.config.Peers
 	b1.config.Peers = c.Peers
 	if client, server := handshake(t, elsewhere.Link(), b1.Link()); client != nil || server != nil {

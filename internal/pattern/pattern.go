@@ -1,5 +1,6 @@
 // Package pattern compiles regular expressions from clients and limits their cost. Even a short
-// expression can take hundreds of MiB and minutes of CPU time: "a{1000}" is a thousand steps.
+// expression can take hundreds of MiB and minutes of CPU time. For example, "a{1000}" compiles to a
+// thousand matching steps.
 package pattern
 
 import (

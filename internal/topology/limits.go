@@ -38,7 +38,7 @@ type LimitOf struct {
 	Name string
 }
 
-// KnowsLimit reports whether name is a valid limit for this vhost or user.
+// KnowsLimit reports whether this vhost or user can have a limit with the given name.
 func (of LimitOf) KnowsLimit(name string) bool {
 	return name == MaxConnections || name == MaxChannels && of.User || name == MaxQueues && !of.User
 }
@@ -134,7 +134,7 @@ func (w *checkpointWriter) limits(of LimitOf, limits Limits) {
 	}
 }
 
-// CheckQueueLimit returns Full if the vhost has reached its queue limit.
+// CheckQueueLimit returns a result with the code Full if the vhost has reached its queue limit.
 func (s *State) CheckQueueLimit(vhost, queue string) OpResult {
 	if h := s.vhosts[vhost]; h != nil {
 		if most, limited := h.limits.Of(MaxQueues); limited && len(h.queues) >= most {

@@ -47,8 +47,8 @@ func (s *sockets) changed(c net.Conn, state http.ConnState) {
 }
 
 // evictionVictim picks the connection to evict, from the address that has the most connections. It
-// prefers the connection that has been idle between requests the longest. If none is idle, it picks
-// the connection whose state changed longest ago. O(connections).
+// prefers the connection that has waited longest for its next request. If no connection is idle, it
+// picks the one whose state changed longest ago. O(connections).
 func (s *sockets) evictionVictim() (victim net.Conn) {
 	from := make(map[string]int)
 	for c := range s.open {

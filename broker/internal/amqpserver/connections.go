@@ -13,7 +13,7 @@ import (
 
 // connections holds a broker's open connections.
 type connections struct {
-	limit int // maximum of mu.places; 0 for no limit
+	limit int // the maximum number of connections (see mu.places); 0 for no limit
 	mu    struct {
 		sync.Mutex
 		open    map[string]*connection // by id
@@ -24,7 +24,7 @@ type connections struct {
 	}
 }
 
-// ended sums the counters of the connections that have ended: see tally.go.
+// ended holds the summed counters of the connections that have ended: see tally.go.
 type ended struct {
 	figures.Counters
 	figures.Published
@@ -112,8 +112,9 @@ func (r *connections) counted() ([]*connection, ended) {
 	return slices.AppendSeq(make([]*connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
 }
 
-// RecheckStale makes every connection recheck the deliveries that it holds back (see stale.go).
-// Call it when a group's leader has reported which of those messages the channels still own.
+// RecheckStale makes every connection check again the deliveries that it is holding back (see
+// stale.go). Call it when a group's leader has reported which of those messages still belong to the
+// channels.
 func (s *Server) RecheckStale() {
 	for _, c := range s.connections.list() {
 		c.outbox.recheckStale()
@@ -132,8 +133,8 @@ func (s *Server) Block(reason string) {
 	r.mu.Unlock()
 }
 
-// CloseAll closes every connection with 320 CONNECTION_FORCED and the reason, and refuses new
-// connections.
+// CloseAll closes every connection with the code 320 (CONNECTION_FORCED) and the given reason. The
+// server then refuses new connections.
 func (s *Server) CloseAll(reason string) {
 	e := amqp.ConnectionForced("%s", reason)
 	s.connections.mu.Lock()
@@ -144,8 +145,8 @@ func (s *Server) CloseAll(reason string) {
 	}
 }
 
-// CloseConnection closes the connections of that name with 320 CONNECTION_FORCED and the
-// reason, and reports whether there was one.
+// CloseConnection closes the connections that have the given name, with the code 320
+// (CONNECTION_FORCED) and the given reason. It reports whether it found any.
 func (s *Server) CloseConnection(name, reason string) bool {
 	found := false
 	for _, c := range s.connections.list() {

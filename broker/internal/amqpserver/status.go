@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Connections, channels and consumers, as the HTTP API shows them.
+// This file describes connections, channels and consumers for the HTTP API.
 
 // ListConnections returns all open connections.
 func (s *Server) ListConnections() []httpapi.Connection {
@@ -110,7 +110,7 @@ func (ch *channel) describe() httpapi.Channel {
 	d.Counters = ch.counts
 	d.Counters.Confirm = ch.confirms.confirmed
 	c.outbox.mu.Unlock()
-	// Read the count of publishes after the count of confirms, so that it is never the smaller one.
+	// Read the count of publishes last, so that it is never smaller than the count of confirms.
 	d.Unconfirmed = ch.confirms.published.Load() - confirmed
 	return d
 }
@@ -164,7 +164,7 @@ func (s *Server) Count(t *figures.Totals) {
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.QueuesDeclared = n.queuesDeclared.Load()
-	// A connection that ends after this call is counted only once, among the open connections.
+	// If a connection ends after the next line, it is still counted only once, as an open connection.
 	open, ended := s.connections.counted()
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent

@@ -23,7 +23,7 @@ func Admit(t testing.TB) {
 	}
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
-	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Also cap the number: a test adds load only after it is admitted.
+	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Also cap the number of tests, because a test adds load only after it is admitted.
 	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)

@@ -52,7 +52,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		c.Configs[name] = config
 	}
 	t.Cleanup(func() {
-		for _, name := range c.Names { // Mark all as isolated, or the last broker to stop would wait seconds for a leader.
+		for _, name := range c.Names { // Mark all brokers as isolated; otherwise the last one to stop would wait seconds for a leader.
 			c.Isolated[name] = true
 		}
 		c.Stop(c.Running()...)

@@ -51,7 +51,7 @@ func Fetch(t testing.TB, as, method, url, body string) (int, string) {
 	return answer.StatusCode, string(text)
 }
 
-// Request is like Try, but ends the test unless the status is one of want.
+// Request is like Try, but ends the test unless the response has one of the given statuses.
 func Request(t testing.TB, b *broker.Broker, as, method, path, body string, want ...int) string {
 	t.Helper()
 	code, text := Try(t, b, as, method, path, body)

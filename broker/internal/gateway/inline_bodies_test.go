@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A body is never taken if its consumer is cancelled before the delivery arrives.
+// If a consumer is cancelled before its delivery arrives, nobody takes the delivery's body.
 func TestUntakenBodyDoesNotPinLaterMessages(t *testing.T) {
 	var b inlineBodies
 	put := func(index uint64) entry.Ref {

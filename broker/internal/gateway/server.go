@@ -48,7 +48,7 @@ type Peers interface {
 	// HasMember reports whether a raft id belongs to a member of the group, or to a broker whose vote may
 	// still be needed.
 	HasMember(id uint64) bool
-	// Needed returns the raft ids of this broker and of the other members that the group can't do without.
+	// Needed returns the raft ids of this broker and of the other members that are essential to the group.
 	Needed() []uint64
 }
 
@@ -69,9 +69,10 @@ type earlyMessage struct {
 	m    *Message
 }
 
-// NewServer returns a Server for a group without consumers on a single broker. Handle adds
-// consumers, and JoinCluster adds other brokers. The function argument returns the reachable brokers
-// that have clients, including this broker. A new leader waits for the sessions of those brokers.
+// NewServer returns a Server that supports neither consumers nor other brokers. The method Handle
+// adds support for consumers, and JoinCluster for other brokers. The function argument returns the
+// reachable brokers that have clients, including this broker. A new leader waits for the sessions
+// of those brokers.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
 	return &Server{loop: l, group: group, handler: NoHandler{}, peers: noPeers{}, living: living}
 }
@@ -86,7 +87,7 @@ func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for a function f that handles m. After a request for counts, an idle loop
+// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts, an idle loop
 // stays idle (quiescent), because monitoring sends such a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() {
@@ -127,8 +128,8 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	}
 }
 
-// greeted handles MsgHello: it opens a session. If the Client already has a session, then a message
-// was lost or answered late, and the new session resumes the old one.
+// greeted handles MsgHello by opening a session. A Client may already have a session, if a message
+// was lost or answered late. In that case the new session resumes the old one.
 func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
 	earlier := srv.find(from)
@@ -204,10 +205,10 @@ func (srv *Server) suspend(s *Session) {
 }
 
 // BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry, so
-// that a leader that is itself cut off dismisses no session. A broker that is reachable again after
-// the commit keeps its messages. If the commit took longer than SuspectTimeout, several links were
-// broken and the broker may be about to reconnect. In that case, it gets AliveTime to resume its
-// session.
+// that a leader that is itself cut off dismisses no session. If the lost broker is reachable again
+// after the commit, it keeps its messages. If the commit took longer than SuspectTimeout, several
+// links were broken and the lost broker may be about to reconnect. In that case, the broker may
+// still resume its session within AliveTime.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

@@ -161,7 +161,8 @@ func (s *Set) Advertised(backbone string) []string {
 }
 
 // advertised returns at most one URL. It uses the first of these addresses that is not a wildcard:
-// the address that the caller wants (HOST or HOST:PORT), the listener's address, the backbone's host.
+// the configured address to advertise (HOST or HOST:PORT), the listener's address, or the host of
+// the backbone address.
 func (s *Set) advertised(kind Kind, wanted, backbone string) []string {
 	if s.Addr(kind) == nil || wanted == "-" {
 		return nil

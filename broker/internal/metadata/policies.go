@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A queue's group needs the settings that policies give the queue. The group's leader updates those
-// settings when the topology changes, right after its election, and at each sweep (a periodic run of
-// Reconcile).
+// Policies give a queue settings, which the queue's group must know. The group's leader updates
+// those settings when the topology changes, right after the leader is elected, and at each sweep (a
+// periodic run of Reconcile).
 
 // applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {

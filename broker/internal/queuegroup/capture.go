@@ -14,12 +14,12 @@ import (
 // ErrCapturing is returned while another capture of the group is open.
 var ErrCapturing = errors.New("broker: another backup is under way")
 
-// The type holds keeps the entries that a capture (see Capture) refers to, even after their messages
-// are consumed. So a capture is a consistent snapshot, and needs no more space than the entries that
-// were live when it began. Entries are released as the capture's reader advances.
+// holds is the set of log entries that are kept for a capture (see Capture), even after their
+// messages are consumed. So a capture is a consistent snapshot, and needs no more space than the
+// entries that were live when it began. Entries are released as the capture's reader advances.
 type holds struct {
 	mu sync.Mutex
-	// owner is nil while there is no capture.
+	// owner is the open capture, or nil if there is none.
 	owner    *Capture
 	from, to uint64 // the range of held entries
 	// The entries that wait to be released, keyed by index / holdChunk.
@@ -49,8 +49,8 @@ func (h *holds) releasable(indexes []uint64) []uint64 {
 	return slices.DeleteFunc(indexes, h.postponed)
 }
 
-// postpone reports whether a capture holds an entry that has no live message any more. If so, it
-// records the entry for later release.
+// postpone is called for an entry that no longer has a live message. If a capture holds the entry,
+// postpone records it for later release and returns true.
 func (h *holds) postpone(index uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +113,7 @@ type Capture struct {
 	buffer []byte
 }
 
-// Capture returns a snapshot of the messages in the queues for which keep returns true. Safe from
+// Capture returns a snapshot of the messages in the queues that the callback selects. Safe from
 // any goroutine.
 //
 // Errors: ErrCapturing, or an error of raftgroup.Ask.

@@ -24,8 +24,8 @@ const (
 	maxInFlight = 8 << 20
 	// shortPause and longPause are the bounds of a carrier's polling backoff.
 	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
-	// expelTime is how long the consumers of a single-active-consumer queue may take to attach to the
-	// next group. After that, the carrier detaches them from the former group.
+	// expelTime is how long the consumers of a queue with a single active consumer may take to attach
+	// to the new group. After that, the carrier detaches them from the former group.
 	expelTime = 5 * time.Second
 	// deadLetterTime limits how long the carrier waits for the queue's earlier dead letters. The limit
 	// is needed because the queue's consumers get no messages meanwhile, and a dead-letter target may
@@ -48,7 +48,7 @@ type carrier struct {
 	bodies   Bodies
 	single   bool // the queue has a single active consumer
 	since    time.Time
-	// seen is the topology's index when the carrier started. The queue was relocated by then.
+	// seen is the topology's applied index when the carrier started. The queue had been relocated by then.
 	seen              uint64
 	arrived, expelled bool
 	stopped           time.Time // when the carrier began to stop
@@ -156,8 +156,8 @@ func (c *carrier) run(ctx context.Context) {
 }
 
 // depart stops the former group from dead-lettering or dropping the queue's ready messages. It then
-// waits for pending dead letters, so that the new group's dead letters don't overtake them. It
-// reports whether the carrier may continue.
+// waits for the former group's pending dead letters, so that the new group's dead letters don't
+// overtake them. It reports whether the carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if err != nil {
@@ -185,9 +185,10 @@ func (c *carrier) depart(ctx context.Context) bool {
 	return true
 }
 
-// attach attaches the carrier's consumer in place of the clients' consumers, which follow the queue
-// at their own pace. With a single active consumer, the carrier waits until those consumers have
-// left. The carrier consumes in no-ack mode, so a message that it requeues counts as never delivered.
+// attach attaches the carrier's consumer in place of the clients' consumers, which move to the new
+// group at their own pace. If the queue has a single active consumer, the carrier waits until the
+// clients' consumers have left. The carrier consumes in no-ack mode, so a message that it requeues
+// counts as never delivered.
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
@@ -345,8 +346,8 @@ func (c *carrier) expiries(ctx context.Context, deliveries []queue.Delivery) ([]
 	return left, err
 }
 
-// submit sends messages to the new group, and settles them in the former group once they are
-// committed.
+// submit sends messages to the new group. Once that group has committed them, they are settled in
+// the former group.
 func (c *carrier) submit(ctx context.Context, ops []byte, ids []entry.Range) error {
 	if len(ids) == 0 {
 		raftgroup.GiveOps(ops)

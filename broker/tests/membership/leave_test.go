@@ -13,7 +13,8 @@ import (
 )
 
 // While clients publish, a broker is drained, stopped, started and given its share of copies again.
-// Then it is removed. It can't start with its old data, and joins again with an empty directory.
+// Then it is removed. After that it can't start with its old data, but it can join again with an
+// empty directory.
 func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
@@ -29,8 +30,8 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 			sent++
 		}
 	}
-	// The helper "under" makes a change under load: it calls the function "do" between publishes. It
-	// then waits until the function "done" returns true and all publishes are confirmed.
+	// This helper makes a change under load: it calls the first callback between publishes. It then
+	// waits until the second callback returns true and all publishes are confirmed.
 	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
 		t.Helper()
 		first := uint64(sent + 1)

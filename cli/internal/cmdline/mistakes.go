@@ -39,7 +39,7 @@ func meant(app *cli.App, words []string) string {
 	return ""
 }
 
-// verbOf returns the noun's subcommand that corresponds to word, or "".
+// verbOf returns the name of the subcommand that corresponds to the typed word, or "".
 func verbOf(noun *cli.Command, word string) string {
 	for _, verb := range append([]string{word}, otherVerbs[word]...) {
 		if slices.ContainsFunc(noun.Subcommands, func(c *cli.Command) bool { return c.Name == verb }) {
@@ -83,9 +83,9 @@ func noCommand(c *cli.Context, given string) error {
 const notFoundHint = "hint if not found"
 
 // checkNamedArguments detects rabbitmqadmin's name=x syntax. The second parameter is the number of
-// arguments that the command expects. Because "name=x" is also a valid object name, only commands
-// that would create the object reject such an argument, and even they accept it after "--". Other
-// commands add a hint if the object is not found.
+// arguments that the command expects. "name=x" is also a valid object name. So such an argument is
+// rejected only by commands that would create the object, and only if it does not follow "--".
+// Other commands add a hint if the object is not found.
 func checkNamedArguments(c *cli.Context, takes int) error {
 	args := c.Args().Slice()
 	var named, values []string

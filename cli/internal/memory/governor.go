@@ -3,15 +3,14 @@ package memory
 import "time"
 
 const (
-	// period is the sampling interval while the program is busy. quietPeriods is the number of
-	// consecutive quiet periods after which memory is released. After that many periods, a broker has
-	// dropped its short-lived caches.
+	// period is the sampling interval while the program is busy. Memory is released after quietPeriods
+	// consecutive quiet intervals. By then a broker has dropped its short-lived caches.
 	period       = time.Second
 	quietPeriods = 5
 	// quietBytes is the allocation limit, in bytes, up to which a period counts as quiet.
 	quietBytes = 3 << 20
-	// Memory is released only if the memory held has grown by a quarter plus minGrowth bytes since the
-	// last release. The threshold is proportional because a collection costs more on a larger heap.
+	// Memory is released only if the process has grown by 25% plus minGrowth bytes since the last
+	// release. The threshold is proportional because a garbage collection costs more on a larger heap.
 	minGrowth = 6 << 20
 )
 
@@ -32,7 +31,8 @@ type governor struct {
 }
 
 // observe processes one sample. A program that is starved of CPU allocates as little as an idle one.
-// It does not count as quiet, because a collection would stop it for a large part of a second.
+// But a starved program does not count as quiet, because a garbage collection would stop it for a
+// large part of a second.
 func (g *governor) observe(u usage, starved bool) action {
 	allocated := u.allocated - g.allocated
 	g.allocated, g.baseline = u.allocated, min(g.baseline, u.held)

@@ -18,7 +18,7 @@ var (
 // example is the placeholder that messages use to show the form of a URI. It is not redacted.
 const example = "://user:password@"
 
-// URIs returns text with *** in place of the credentials of its URIs, whatever their scheme.
+// URIs returns the text with *** in place of the credentials of all URIs, whatever their scheme.
 func URIs(text string) string {
 	if !strings.Contains(text, "://") {
 		return text
@@ -31,7 +31,7 @@ func URIs(text string) string {
 	})
 }
 
-// Attr applies URIs to a value in the log. It is a ReplaceAttr for slog.HandlerOptions.
+// Attr redacts the URIs in the value of a log attribute. Use it as slog.HandlerOptions.ReplaceAttr.
 func Attr(_ []string, a slog.Attr) slog.Attr {
 	if kind := a.Value.Kind(); kind == slog.KindString || kind == slog.KindAny {
 		text := a.Value.String()

@@ -83,7 +83,7 @@ func serveWithoutMajority(t *testing.T) *clitest.Process {
 		"--name", "b1", "--cluster", fmt.Sprintf("b1=127.0.0.1:0,b2=%s,b3=%[1]s", l.Addr()))
 }
 
-// Regression test: the watchdog used to kill a broker every minute while it waited for its cluster.
+// Regression test: the watchdog used to kill, every minute, a broker that waited for its cluster.
 func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	next := supervise(t)
 	p := serveWithoutMajority(t)
@@ -107,7 +107,7 @@ func TestCtrlCWhileWaitingForAMajorityExitsWith130(t *testing.T) {
 	}
 }
 
-// halting is a fake broker that makes progress until its field "halted" is set.
+// halting is a fake broker that reports progress until the test sets its flag.
 type halting struct{ halted atomic.Bool }
 
 func (*halting) Condition() string { return "clients have to wait" }

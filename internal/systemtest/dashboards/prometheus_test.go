@@ -81,7 +81,7 @@ func readURL(ctx context.Context, address string, v any) error {
 	return json.Unmarshal(text, v)
 }
 
-// eventually calls the function "try" until it succeeds, for up to 30 s.
+// eventually calls the callback until it succeeds, for up to 30 s.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
