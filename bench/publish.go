@@ -17,7 +17,7 @@ type publisher struct {
 	id     uint32
 	window *window
 	out    driver.Publisher
-	// This is the time between two messages, or 0 if the rate is unlimited.
+	// interval is the time between two messages, or 0 if the rate is unlimited.
 	interval time.Duration
 	alarm    *alarm
 

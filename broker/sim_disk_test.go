@@ -31,12 +31,12 @@ type simLog struct {
 	floor   entry.Position
 	entries []replicate.Entry // entries[i] has index floor.Index+1+i
 	state   *replicate.HardState
-	// This is the state machine's checkpoint at the floor, the position just before the first entry.
+	// checkpoint is the state machine's state at the floor, the position just before the first entry.
 	checkpoint []byte
-	// The first map holds the entries at or below the floor. The second map holds the entries of an
-	// incoming checkpoint until that checkpoint is installed.
+	// bodies holds the entries at or below the floor. The second map holds the entries of an incoming
+	// checkpoint until that checkpoint is installed.
 	bodies, refilled map[uint64]replicate.Entry
-	// This set holds the indexes of the entries that no message needs. A restart clears it.
+	// released holds the indexes of the entries that no message needs. A restart clears this set.
 	released map[uint64]bool
 }
 
@@ -44,7 +44,7 @@ type simAppend struct {
 	group   entry.GroupID
 	entries []replicate.Entry
 	state   *replicate.HardState
-	// The first flag is true if the entries belong to an incoming checkpoint. The second is true if a
+	// refill is true if the entries belong to an incoming checkpoint. The second flag is true if a
 	// background goroutine waits for the append, and so must be notified of a crash.
 	refill, waits bool
 	done          func(error)

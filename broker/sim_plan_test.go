@@ -24,7 +24,7 @@ type simPlan struct {
 
 	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
-	// The first three fields are the odds that a datagram is dropped, that a link's frame is lost, and
+	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
 	// that a link is full and refuses a message. The last field is the longest delay of a message.
 	drop, lose, full int
 	slow             time.Duration
@@ -41,21 +41,21 @@ type simPlan struct {
 	noAck, gets, reopen, purges int
 	returns                     int
 	producers                   int
-	// If the odds of a reject are not 0, the first queue dead-letters to the last queue. The duration
-	// is the first queue's message TTL; 0 for none.
+	// rejects holds the odds that a client rejects a message. Unless they are 0, the first queue
+	// dead-letters to the last queue. The duration below is the first queue's message TTL; 0 for none.
 	rejects int
 	ttl     time.Duration
 	length  int // the first queue's length limit; 0 for none
-	// This is the maximum priority of the first two queues; 0 for none.
+	// priorities is the maximum priority of the first two queues; 0 for none.
 	priorities int
-	// This flag gives the second queue a single active consumer.
+	// single gives the second queue a single active consumer.
 	single  bool
 	timeout time.Duration
-	// This is the minimum duration of the fault phase. Removing a broker takes several seconds.
+	// least is the minimum duration of the fault phase. Removing a broker takes several seconds.
 	least time.Duration
-	// This is the longest time for which a client holds a message before acking it.
+	// work is the longest time for which a client holds a message before acking it.
 	work time.Duration
-	// This is how long acks wait so that they can share a log entry.
+	// linger is how long acks wait so that they can share a log entry.
 	linger time.Duration
 }
 

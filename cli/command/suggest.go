@@ -22,7 +22,7 @@ type suggester struct {
 	at    *cli.Command
 	given map[string]string // flag values, keyed by the flag's first name
 	args  []string
-	// This callback fetches the names of one kind of object, such as "queues", from a broker.
+	// ask fetches the names of one kind of object, such as "queues", from a broker.
 	ask func(s *suggester, things, prefix string) []suggestion
 }
 

@@ -17,9 +17,9 @@ type destination struct {
 	// The template is the same as the name, except that the names of per-client queues are replaced
 	// by the placeholder {generated}. It is used in the names of spans.
 	template string
-	// This field holds the name of the exchange or queue, or the placeholder for a per-client queue.
-	// Metrics use it instead of the full name, because routing keys may contain ids, and each id would
-	// create a time series.
+	// bounded holds the name of the exchange or queue, or the placeholder for a per-client queue.
+	// Metrics use this value instead of the full name, because routing keys may contain ids, and each
+	// id would create a time series.
 	bounded string
 }
 

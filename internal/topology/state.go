@@ -21,13 +21,13 @@ type State struct {
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
-	// This map holds the queues that are being relocated.
+	// relocating holds the queues that are being relocated.
 	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
-	// This is the Queue.ordinal of the most recently declared queue.
+	// ordinal is the Queue.ordinal of the most recently declared queue.
 	ordinal uint64
-	// This counter rises with each change to users, permissions or vhosts.
+	// access is a counter that rises with each change to users, permissions or vhosts.
 	access      uint64
 	formatLevel uint64
 	restarts    uint64

@@ -21,8 +21,8 @@ type appliedIndexes struct {
 	changed sync.Cond
 	byName  map[string]uint64
 	phases  map[string]Phase // the phase that each peer has announced since it last connected
-	// This map holds each broker's "flushed index", an index in the topology's log. If a queue changed
-	// groups at or before that index, the broker has no publish in flight to the queue's former group.
+	// flushed holds, for each broker, an index in the topology's log. If a queue changed groups at or
+	// before that index, the broker has no publish in flight to the queue's former group.
 	flushed map[string]uint64
 }
 

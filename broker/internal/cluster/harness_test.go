@@ -27,9 +27,9 @@ type testBroker struct {
 	running sync.WaitGroup
 	failure error
 	alarm   string
-	// These are the names that were passed to RemovePeer.
+	// forgotten lists the names that were passed to RemovePeer.
 	forgotten []string
-	// This is the last index that the broker's fake log reports for every group.
+	// logged is the last index that the broker's fake log reports for every group.
 	logged uint64
 	// notReady is true while the broker serves no clients.
 	notReady bool

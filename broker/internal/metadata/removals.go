@@ -35,11 +35,11 @@ const (
 // So each attempt asks the group again whether it has the queue.
 type removals struct {
 	mu sync.Mutex
-	// This map cannot outgrow the queue registry. Each of its queues was still registered when it was
-	// added here, or during the last attempt that reached the topology's leader.
+	// queues cannot outgrow the queue registry. Each queue in this map was still registered when it
+	// was added, or during the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
 	owners map[string]struct{}
-	// This flag is true while finishRemovals runs.
+	// running is true while finishRemovals runs.
 	running bool
 }
 

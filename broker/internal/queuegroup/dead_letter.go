@@ -36,8 +36,9 @@ type deadLetterJobs struct {
 	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
 	// These fields hold the id of the queue's stream and the highest sequence number in it.
 	stream, last uint64
-	// All dead messages up to this sequence number have left the queue. If the worker has to leave a
-	// message in the queue for the next leader, the flag below is set and this number stops rising.
+	// settled is a sequence number: all dead messages up to it have left the queue. If the worker has
+	// to leave a message in the queue for the next leader, the flag below is set and this number
+	// stops rising.
 	settled uint64
 	stuck   bool
 }
@@ -67,7 +68,7 @@ type deadLetterJob struct {
 	cause   queue.Cause
 	last    uint64          // the sequence number of the job's last death; 0 while its deaths have no numbers
 	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
-	// This callback is set once the worker is done. It replies to the gateway that rejected the
+	// finish is set once the worker is done. This callback replies to the gateway that rejected the
 	// messages. The jobs of a queue finish in order.
 	finish func()
 	after  []func() // called after the callback above

@@ -32,7 +32,7 @@ type client struct {
 	queue  string
 	meter  *meter
 	random *rand.Rand
-	// This is the most recent reason why the queue could not be declared.
+	// refused holds the most recent reason why the queue could not be declared.
 	refused string
 }
 
