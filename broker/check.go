@@ -25,14 +25,14 @@ type Outlook struct {
 	Config Config
 	// HasData is true if a broker has used the data directory. InUse is true if one is using it now.
 	HasData, InUse bool
-	// DataBytes is the size of the log. FreeDisk is the free space of its file system, or -1 if
+	// DataBytes is the size of the log. FreeDisk is the free space on the log's file system, or -1 if
 	// unknown.
 	DataBytes, FreeDisk int64
 	// Copies is how many brokers have a copy of each queue. Groups is the number of queue groups.
 	Copies, Groups int
 	// Backbone is the address on which the broker would listen for other brokers. It is "" if the
-	// broker is alone or uses NATS. Awaited is true if the host name in Backbone doesn't resolve to
-	// this machine yet. In that case the broker would wait until the name resolves to this machine.
+	// broker is alone or uses NATS. The flag Awaited is true if the host name in that address doesn't
+	// resolve to this machine yet. In that case the broker would wait until the name does.
 	Backbone string
 	Awaited  bool
 	// MaxConnections is how many AMQP connections can be open.
@@ -140,7 +140,7 @@ func (o *Outlook) checkAddresses() error {
 		switch {
 		case err == nil:
 			defer taken.Close()
-		case o.InUse && errors.Is(err, syscall.EADDRINUSE) && !slices.Contains(tried, l.address): // The running broker holds it.
+		case o.InUse && errors.Is(err, syscall.EADDRINUSE) && !slices.Contains(tried, l.address): // The running broker holds the address.
 		case l.flag == "backbone" && backbone.Awaits(l.address, err):
 			o.Awaited = true
 		default:

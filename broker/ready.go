@@ -17,7 +17,8 @@ const leaderTimeout = 3 * time.Second
 
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
 // groups that this broker leads. The topology group must have a leader. A queue group without a
-// majority doesn't delay the start: its requests wait in its gateway while other queues are served.
+// majority doesn't delay the start. Requests to that group wait in its gateway, while the queues of
+// other groups are served.
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -40,7 +41,8 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
 	}
-	// Delete the in-memory queues that remain from earlier runs of this broker and their connections.
+	// Delete the in-memory queues that remain from earlier runs of this broker, and from the
+	// connections of those runs.
 	if err := retryOnTimeout(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.metadata.Boot) }); err != nil {
 		return err
 	}
@@ -154,8 +156,8 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 	}
 }
 
-// awaitMirrors waits until the local copies have caught up with their leaders. Without this wait,
-// clients would wait for bodies that are still being replicated. It skips groups without a majority.
+// awaitMirrors waits until the local copies have caught up with their leaders. It skips groups without
+// a majority. Without this wait, clients would wait for bodies that are still being replicated.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
 		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simCheckpoints simulates the part of the log that checkpoints use, as package log documents it.
-// Background goroutines call its methods.
+// simCheckpoints simulates the methods of the log that checkpoints use. It follows the documentation
+// of package log. Background goroutines call its methods.
 type simCheckpoints struct{ p *simProcess }
 
 var errSimDead = errors.New("the process is dead")
@@ -189,7 +189,8 @@ func (l *simLog) has(at entry.Position) bool {
 	return at.Index > l.floor.Index && at.Index <= l.last().Index && l.entries[at.Index-l.floor.Index-1].Term == at.Term
 }
 
-// held returns an entry with its body, from above or below the floor.
+// held returns an entry with its body. The entry may be above or below the floor, which is the
+// position of the log's checkpoint.
 func (l *simLog) held(index uint64) (replicate.Entry, bool) {
 	if index > l.floor.Index && index <= l.last().Index {
 		return l.entries[index-l.floor.Index-1], true
@@ -198,7 +199,7 @@ func (l *simLog) held(index uint64) (replicate.Entry, bool) {
 	return e, ok
 }
 
-// readable is like the method held, but also returns entries that were added with Refill.
+// readable is like simLog.held, but also returns entries that were added with Refill.
 func (l *simLog) readable(index uint64) (replicate.Entry, bool) {
 	e, ok := l.held(index)
 	if !ok {
@@ -268,7 +269,7 @@ func (l *simLog) replace(at entry.Position, state []byte) {
 	}
 }
 
-// simBodies are the bodies of a group on one broker.
+// simBodies gives access to the message bodies of a group on one broker.
 type simBodies struct {
 	process *simProcess
 	group   entry.GroupID
@@ -323,7 +324,7 @@ func (b *simBodies) Retain(live func(uint64) bool) {
 	}
 }
 
-// simTopologyEntries are the topology's entries on a disk.
+// simTopologyEntries gives access to the topology's log entries on a simulated disk.
 type simTopologyEntries struct{ disk *simDisk }
 
 func (t simTopologyEntries) Release(g entry.GroupID, indexes ...uint64) {

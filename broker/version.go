@@ -13,9 +13,10 @@ const Version = "0.3.0-dev"
 // modulePath is the module path in go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
-// BuildVersion is the version that clients, the HTTP API and metrics see. It is a release's tag, or
-// Version followed by the commit (0.3.0-dev+86c43418ed5e, plus .dirty if files had been changed). A
-// program that embeds a broker may set BuildVersion before the first broker starts.
+// BuildVersion is the version that clients, the HTTP API and metrics see. It is either a release's
+// tag, or Version followed by the commit, as in 0.3.0-dev+86c43418ed5e. The suffix ".dirty" marks a
+// build with uncommitted changes. A program that embeds a broker may set BuildVersion before the
+// first broker starts.
 //
 // Revision is the commit that was built, or "" if the build doesn't record it.
 var BuildVersion, Revision = buildVersion(debug.ReadBuildInfo())

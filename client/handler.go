@@ -13,9 +13,9 @@ import (
 const abandonAfter = time.Second
 
 // Handler handles a delivery. Returning nil acknowledges the delivery. After an error or a panic,
-// the consumer calls the handler again, and finally settles the delivery as configured. If the error
-// is wrapped by Reject, the consumer rejects the delivery at once. The consumer leaves a delivery
-// alone if the handler has settled it.
+// the consumer calls the handler again. When the attempts are used up, the consumer settles the
+// delivery as ConsumerConfig.OnFailure says. If the error is wrapped by Reject, the consumer rejects
+// the delivery at once. If the handler has settled the delivery itself, the consumer does nothing more.
 //
 // When the consumer stops, the handler's ctx stays valid for ConsumerConfig.Drain, so that the handler
 // can finish. If the delivery's connection breaks, the handler keeps running and the message is
@@ -67,7 +67,8 @@ func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfi
 	return err
 }
 
-// drain waits up to Drain for the handlers, then cancels their context and waits briefly again.
+// drain waits up to ConsumerConfig.Drain for the handlers. Then it cancels their context and waits
+// briefly again.
 func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) error {
 	soon, stop := context.WithTimeout(context.Background(), k.config.Drain)
 	defer stop()

@@ -32,11 +32,11 @@ type world struct {
 	now     time.Time
 	nodes   []*node
 	network []*packet // packets in flight, sorted by due time and then by send order
-	// The map "cut" marks the links that are cut, per direction. The field "loss" is the number of
+	// The map below marks the links that are cut, per direction. The integer is the number of
 	// datagrams lost per 1000.
 	cut  map[[2]int]bool
 	loss int
-	// The vote messages of the node "mute" are dropped. The nodes in the map "slow" receive no entries.
+	// The network drops the vote requests of the node below. The nodes in the map receive no entries.
 	mute  *node
 	slow  map[int]bool
 	delay [2]time.Duration // minimum and maximum network delay
@@ -47,8 +47,8 @@ type world struct {
 	leaders   map[uint64]int // term → node
 	// confirmed holds the entries that were confirmed to clients, by index.
 	confirmed map[uint64]confirmation
-	// unclean counts unclean promotions, and uncleanTerm is the term of the last one. Entries
-	// confirmed by leaders of earlier terms may be lost.
+	// The first field counts unclean promotions, and the second is the term of the latest one. After
+	// an unclean promotion, entries that leaders of earlier terms confirmed may be lost.
 	unclean     int
 	uncleanTerm uint64
 	history     interface {
@@ -67,7 +67,7 @@ type packet struct {
 	from, to int
 	datagram []byte          // beats or messages
 	message  *raftpb.Message // set instead of datagram
-	life     int             // the receiver's incarnation at send time; a restart loses the packet
+	life     int             // how often the receiver had started at send time; a restart loses the packet
 }
 
 var trace = flag.Bool("elect.trace", false, "log the events of each simulation")
@@ -98,14 +98,15 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// fenced is the requested fence term, and "kept" is the fence term that is on disk.
+	// A fence makes a node refuse leaders below a term. The first field is the requested fence term,
+	// and the second is the fence term that is on disk.
 	fenced, kept uint64
-	// handed is the last term in which the node transferred leadership.
+	// This is the last term in which the node transferred leadership.
 	handed uint64
 	writes []write
-	// While "hung" is true, the disk completes no writes.
+	// While this flag is true, the disk completes no writes.
 	hung bool
-	// offset spreads the nodes' ticks.
+	// This offset makes the nodes tick at different times.
 	offset int
 	inbox  []*packet // packets that arrived during a pause
 	down   []notice  // pending notifications from the backbone
@@ -233,8 +234,8 @@ func (w *world) start(n *node) {
 	}
 }
 
-// tell schedules a PeerUp or PeerDown for n after a random delay. The argument "within" is the
-// longest possible delay.
+// tell schedules a PeerUp or PeerDown for n after a random delay. The last argument is the longest
+// possible delay.
 func (w *world) tell(n *node, name string, up bool, within time.Duration) {
 	n.down = append(n.down, notice{w.now.Add(w.between([2]time.Duration{0, within})), name, up})
 }
@@ -595,7 +596,7 @@ func (w *world) do(n *node, a Action) {
 }
 
 // confirm records the entries that have reached the ack quorum in each leader's view. Only an entry
-// of the leader's own term counts. Such an entry also confirms all earlier entries.
+// of the leader's own term counts. When such an entry is confirmed, all earlier entries are too.
 func (w *world) confirm() {
 	for _, n := range w.nodes {
 		if n.state != runs || n.role != raft.StateLeader || n.term < w.uncleanTerm {
@@ -655,7 +656,7 @@ func (w *world) checkConfirmed(n *node, p Promotion) {
 	for _, index := range slices.Sorted(maps.Keys(w.confirmed)) {
 		want := w.confirmed[index]
 		if want.term >= n.term {
-			continue // The node's votes came late. A later leader exists, so the node will commit nothing.
+			continue // The votes for this node came late. A later leader exists, so this node will commit nothing.
 		}
 		if index > n.last.Index || n.proposal(index) != want.proposal {
 			for _, m := range w.nodes {
@@ -666,8 +667,8 @@ func (w *world) checkConfirmed(n *node, p Promotion) {
 	}
 }
 
-// checkBest checks that the new leader had the best of the compared positions, unless a better
-// mirror could not be elected.
+// checkBest checks that the new leader had the best of the log positions that the election compared,
+// unless a mirror with a better position could not be elected.
 func (w *world) checkBest(n *node, p Promotion) {
 	if len(p.Positions) == 0 || p.Reason == Raft || p.Leaderless >= 150*millisecond {
 		return

@@ -141,7 +141,7 @@ func TestSideIndexRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if y.first != 9 || len(got) != len(want) {
-			t.Fatalf("%d records, want %d", len(got), len(want))
+			t.Fatalf("the decoded side index has %d records, want %d", len(got), len(want))
 		}
 		for k := range got {
 			if got[k] != want[k] {

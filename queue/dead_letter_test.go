@@ -9,13 +9,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// letter returns the ops of a dead letter whose content is its sequence.
+// letter returns the ops that enqueue a dead letter. The letter's content is the sequence number of
+// its Death record.
 func letter(of Death, settled uint64, to ...entry.QueueID) []byte {
 	body := fmt.Sprint(of.Sequence)
 	return append(AppendEnqueue(AppendDeadLetter(nil, of, settled), to, len(body)), body...)
 }
 
-// sideWith returns a group with one queue per Settings. Queue ids start at 1.
+// sideWith returns a group with one queue for each Settings value. Queue ids start at 1.
 func sideWith(queues ...Settings) *side {
 	s := newSide()
 	for i, settings := range queues {
@@ -31,7 +32,7 @@ func (s *side) fill(contents string) {
 	}
 }
 
-// changeLeader gives the group a leader that starts from a checkpoint.
+// changeLeader gives the group a new leader that starts from a checkpoint.
 func (s *side) changeLeader() []DeadRun {
 	var b bytes.Buffer
 	must(s.m.Checkpoint(&b))
@@ -70,7 +71,7 @@ func TestTheNextLeaderInheritsDeathsInTheirOrder(t *testing.T) {
 	s.apply(5, AppendDie(nil, 1, Rejected, 7, 1, []entry.Range{{First: 4, Last: 5}, {First: 2, Last: 2}}))
 	s.apply(6, AppendSettle(AppendDie(nil, 1, Expired, 8, 4, []entry.Range{{First: 1, Last: 2}}), 1, one(4)))
 	if got, want := fmt.Sprint(s.changeLeader()), "[{1 rejected [{5 5} {2 2}] 3} {1 expired [{1 1}] 4}]"; got != want {
-		t.Errorf("inherited %s, want %s", got, want)
+		t.Errorf("the new leader inherited the dead messages %s, want %s", got, want)
 	}
 	if got, want := s.m.Death(1, 2), (Death{7, 3, 5}); got != want {
 		t.Errorf("the death of message 2 is %v, want its first death, %v", got, want)
@@ -162,10 +163,10 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 		must(old.d.Attach(Consumer{ID: 1, Channel: client, Queue: 1}))
 		must(old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: 1, Priority: RelocationPriority}))
 		if given := old.dispatch(); len(given) != 1 || given[0].Channel != mover {
-			t.Errorf("delivered %v, want one message for the mover", given)
+			t.Errorf("the old group delivered %v, want one message for the consumer that relocates the queue", given)
 		}
 
-		next.apply(1, AppendDepart(adopt, 1, 98)) // A stale Depart, from when the queue was last in this group.
+		next.apply(1, AppendDepart(adopt, 1, 98)) // This Depart op is stale: it is from the queue's previous stay in this group.
 		next.fill("b")
 		next.expectRemoved(t, time.Minute, "") // Nothing is removed until the older message arrives.
 		lifetime := map[bool]time.Duration{false: time.Hour}[settings.Expires]

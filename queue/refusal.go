@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// maxRefusals is how many runs of consecutive refused publishes are remembered per session.
+// maxRefusals limits the runs that are remembered per session. A run is a series of consecutive
+// publishes that were refused.
 const maxRefusals = 1024
 
 // refusals records which of a session's publishes were refused by a full queue, so that a
-// resubmission to a later leader gets the same results. Submissions with a sequence below
+// resubmission to a later leader gets the same results. Submissions whose sequence number is below
 // refusals.floor have been forgotten.
 type refusals struct {
 	floor uint64
@@ -22,7 +23,7 @@ type refusal struct {
 	first, last uint32
 }
 
-// add records an op of the newest submission.
+// add records that an op of the newest submission was refused.
 func (r *refusals) add(seq uint64, op uint32) {
 	if n := len(r.runs); n > 0 && r.runs[n-1].seq == seq && r.runs[n-1].last+1 == op {
 		r.runs[n-1].last = op
@@ -43,7 +44,7 @@ func (r *refusals) add(seq uint64, op uint32) {
 }
 
 // has reports whether an op was refused. The second result is false if the answer is unknown, because
-// the op's submission is below r.floor.
+// the submission's sequence number is below r.floor.
 func (r *refusals) has(seq uint64, op uint32) (refused, known bool) {
 	if seq < r.floor {
 		return false, false

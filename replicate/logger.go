@@ -6,12 +6,12 @@ import (
 	"log/slog"
 )
 
-// raftLogger passes raft's log lines to slog. raft logs every election step at level info. raftLogger
-// lowers these lines to level debug, since operators can see the roles in Status.
+// raftLogger passes raft's log lines to slog. The raft library logs every election step at level info.
+// raftLogger lowers these lines to level debug, since operators can see the roles in Status.
 type raftLogger struct{ to *slog.Logger }
 
-// contradiction is the panic value when raft finds that a message contradicts its log. Node.recoverRaft
-// turns it into ErrFailed.
+// contradiction is the panic value when raft finds that a message contradicts the local log.
+// Node.recoverRaft turns the panic into ErrFailed.
 type contradiction string
 
 func (c contradiction) Error() string { return string(c) }

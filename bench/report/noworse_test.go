@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// build returns one report of a one-second round for each message count. The arguments cpu and
-// allocations are per message.
+// build returns one report for each message count. Each report describes a round of one second. The
+// given CPU time and number of allocations are per message.
 func build(name string, cpu time.Duration, allocations int64, messages ...int64) []Report {
 	var reports []Report
 	for _, n := range messages {
@@ -26,7 +26,7 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 	before := build("old", 1000, 100, 900, 1000, 1000, 1100, 5000) // the outlier doesn't count
 	for name, c := range map[string]struct {
 		now    []Report
-		missed []string // empty if the build is no worse
+		missed []string // fragments of the expected error; empty if the new build is no worse than the old
 	}{
 		"same figures":              {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
 		"better":                    {build("new", 500, 10, 2000, 2000, 2000, 2000, 2000), nil},

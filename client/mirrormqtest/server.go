@@ -40,7 +40,7 @@ type Option func(*broker.Config)
 // Logger sets the logger for the broker's events. Default: none.
 func Logger(logger *slog.Logger) Option { return func(c *broker.Config) { c.Logger = logger } }
 
-// HTTP makes the broker serve its HTTP API, at HTTPURL.
+// HTTP makes the broker serve its HTTP API. Server.HTTPURL returns the API's URL.
 func HTTP() Option { return func(c *broker.Config) { c.HTTP = "127.0.0.1:0" } }
 
 // Fsync makes the broker sync to disk before it confirms, as in production.

@@ -6,15 +6,15 @@ import "encoding/binary"
 // Lookups are O(bytes) and don't allocate.
 type RawTable []byte
 
-// RawField is an encoded table value. Bytes aliases the table. For the types S, x, A and F it
-// excludes the length prefix.
+// RawField is an encoded table value. RawField.Bytes shares memory with the table. For the types S, x,
+// A and F, that slice excludes the length prefix.
 type RawField struct {
 	Type  byte
 	Bytes []byte
 }
 
-// Lookup returns the first entry with the key. ok is false if there is none, or if an earlier entry
-// is malformed.
+// Lookup returns the first entry with the key. The second result is false if there is no such entry,
+// or if an earlier entry is malformed.
 func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	for b := []byte(t); len(b) > 0; {
 		name, kind, value, rest, valid := cutEntry(b)
@@ -29,8 +29,8 @@ func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	return RawField{}, false
 }
 
-// Cut returns the first entry and the rest of the table, for iteration. ok is false if the table is
-// empty or the entry is malformed.
+// Cut returns the first entry and the rest of the table, for iteration. The last result is false if
+// the table is empty or the entry is malformed.
 func (t RawTable) Cut() (key []byte, f RawField, rest RawTable, ok bool) {
 	key, kind, value, after, ok := cutEntry(t)
 	return key, RawField{kind, value}, after, ok

@@ -15,7 +15,7 @@ func TestABusyBrokerToleratesALongerSilence(t *testing.T) {
 		}
 		now = now.Add(tolerated)
 		if p.tick(now, 0, time.Second).down || !p.tick(now.Add(tickEvery), 0, time.Second).down {
-			t.Errorf("after %d pauses, want the peer down just after a silence of %v", pauses, tolerated)
+			t.Errorf("after %d pauses of this broker, want the peer to count as down as soon as it has been silent for more than %v", pauses, tolerated)
 		}
 	}
 }

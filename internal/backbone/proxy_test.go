@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// proxy sits between one broker and another's listener. It can cut connections, or keep them open
-// and discard the bytes in both directions.
+// proxy sits between one broker and another broker's listener. It can cut connections, or keep them
+// open and discard the bytes in both directions.
 type proxy struct {
 	t        testing.TB
 	listener net.Listener
@@ -24,7 +24,7 @@ type wire uint8
 
 const (
 	wirePasses   wire = iota
-	wireCut           // connections are broken, new ones refused
+	wireCut           // existing connections are broken, and new ones are refused
 	wireSwallows      // bytes vanish in both directions
 	wireHeld          // nothing is read: buffers fill up
 )

@@ -29,8 +29,8 @@ func within(now time.Time, wait time.Duration) time.Duration {
 // no noticeable burst of work.
 const granularity = 250 * time.Millisecond
 
-// This helper returns the time from now to the next multiple of interval. It skips a multiple that is
-// almost due, assuming that the timer has just fired for that multiple.
+// until returns the time from the given instant to the next multiple of the interval. It skips a
+// multiple that is almost due, assuming that the timer has just fired for that multiple.
 func until(now time.Time, interval time.Duration) time.Duration {
 	wait := interval - time.Duration(now.UnixNano()%int64(interval))
 	if wait < interval/8 {

@@ -1,9 +1,10 @@
 // Package sockets limits the number of open sockets of AMQP clients, so that the process has file
 // descriptors left for its log and for other brokers.
 //
-// Silent clients must not keep others out. A socket is a newcomer until its owner calls Keep. At
-// the limit, the oldest newcomer is closed to make room for a new socket. If no newcomer has reached
-// the age newcomerTime, the oldest socket whose client has left is closed.
+// Silent clients must not keep others out. A socket is a "newcomer" until its owner calls Keep. At
+// the limit, the oldest newcomer is closed to make room for a new socket, provided that it is at
+// least newcomerTime old. If there is no such newcomer, the oldest socket whose client has left is
+// closed instead.
 package sockets
 
 import (

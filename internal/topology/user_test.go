@@ -64,7 +64,7 @@ func TestFirstAdministratorReplacesDefaultGuest(t *testing.T) {
 		}
 		d.do(AppendPutFirstUser(nil, c.first))
 		if goes := d.state.User(Guest) == nil; goes != c.goes || goes != slices.Equal(d.fx.UsersDeleted, []string{Guest}) {
-			t.Errorf("%s: guest deleted = %v and UsersDeleted = %q; want deleted and listed = %v", c.name, goes, d.fx.UsersDeleted, c.goes)
+			t.Errorf("%s: guest deleted = %v and UsersDeleted = %q; want deleted = %v, and guest listed exactly if deleted", c.name, goes, d.fx.UsersDeleted, c.goes)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestEffectsListDeletedUsers(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u"}))
 	if len(d.fx.UsersDeleted) > 0 {
-		t.Errorf("UsersDeleted after a put: %q, want none", d.fx.UsersDeleted)
+		t.Errorf("after a user was added, UsersDeleted is %q, want none", d.fx.UsersDeleted)
 	}
 	if d.do(AppendDeleteUser(nil, "u")); !slices.Equal(d.fx.UsersDeleted, []string{"u"}) {
 		t.Errorf("UsersDeleted is %q, want u", d.fx.UsersDeleted)

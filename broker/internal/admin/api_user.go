@@ -82,7 +82,7 @@ func parseUserLimits(user string, text json.RawMessage) (change map[string]*int6
 	return parseLimits(topology.LimitOf{User: true, Name: user}, values)
 }
 
-// user returns the requested user, or the reason why the request is invalid.
+// user returns the user that the request describes, or the reason why the request is invalid.
 func (u *userRequest) user(name string) (user definitions.User, problem string) {
 	user.Name, user.Password, user.Tags = name, u.Password, u.Tags.tags
 	if _, problem := parseUserLimits(name, u.Limits); problem != "" {

@@ -92,7 +92,7 @@ func TestHistorySurvivesCounterReset(t *testing.T) {
 		}
 	}
 	if n := len(d["samples"].([]any)); n != 120 {
-		t.Errorf("%d samples, want 120", n)
+		t.Errorf("got %d samples, want 120", n)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestHistoryIsSummedAcrossBrokers(t *testing.T) {
 	}
 	d = get[httpapi.Overview](t, s, "/api/overview?msg_rates_age=50&msg_rates_incr=5").MessageStats.Publish
 	if len(d.Samples) != 10 || d.Samples[0].Value != 595+590+585 {
-		t.Errorf("samples are %+v, want 10, starting with the sum of each broker's newest", d.Samples)
+		t.Errorf("the samples are %+v, want 10 samples, of which the first is the sum of each broker's newest sample", d.Samples)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestOversizedHistoryRequestIsRefused(t *testing.T) {
 	s := newServer(f)
 	const day = "lengths_age=86400&lengths_incr=60&msg_rates_age=86400&msg_rates_incr=60"
 	if w := serve(s, request("GET", "/api/queues?"+day)); w.Code != 400 || !strings.Contains(body(w), "page_size") {
-		t.Errorf("a day's history of all queues: %d, want 400 suggesting page_size", w.Code)
+		t.Errorf("a request for a day's history of all queues got status %d, want 400 with a hint to use page_size", w.Code)
 	}
 	for _, path := range []string{"queues?page=1&page_size=20&", "queues?page=1&name=q2&", "queues/%2f/q2?", "overview?"} {
 		if w := serve(s, request("GET", "/api/"+path+day)); w.Code != 200 {
@@ -167,7 +167,7 @@ func TestTrimDropsLeastRecentlyChangedHistory(t *testing.T) {
 		if queues[httpapi.QueueName{Vhost: "/", Name: fmt.Sprint(i)}].series != nil {
 			left++
 		} else if left > 0 {
-			t.Errorf("queue %d lost its history before queues that changed less recently", i)
+			t.Errorf("queue %d lost its history, although a queue that changed less recently kept its own", i)
 		}
 	}
 	if left < 20 || left > 60 {

@@ -33,6 +33,6 @@ func TestAPageIsFoundWithoutSortingAllItems(t *testing.T) {
 		}
 	}
 	if each := comparisons / pages / items; each > 5 {
-		t.Errorf("a page takes %d comparisons for each item, want 5 at most", each)
+		t.Errorf("finding a page takes %d comparisons per item, want at most 5", each)
 	}
 }

@@ -48,7 +48,8 @@ func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 	}
 }
 
-// An AMQP login with the token would fail, and would count as a wrong password from this machine.
+// The request needs an AMQP login. A login with the token would fail, and would count as a wrong
+// password from this machine. So the server refuses the request before it tries to log in.
 func TestTokenIsRefusedBeforeAMQPLogin(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Token = "secret"

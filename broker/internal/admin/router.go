@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// handler answers one request for an API path. args are the path's variable
-// segments, unescaped, in order.
+// handler answers one request for an API path. The last argument holds the path's variable
+// segments, unescaped and in order.
 type handler func(w http.ResponseWriter, r *http.Request, args []string)
 
 // route is a resource of the API: its path, the right that it requires, and a handler for each
@@ -21,9 +21,9 @@ type route struct {
 	methods map[string]handler
 }
 
-// routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, the GET
-// handlers wait for a concurrency slot. Requests from other brokers bypass the slots. If they did
-// not, two brokers whose slots are all taken could wait for each other.
+// routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, each GET
+// handler waits for a slot; the slots limit the number of concurrent requests. Requests from other
+// brokers need no slot. Otherwise two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
@@ -155,7 +155,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// only wraps h so that h requires a further right, in addition to the route's right.
+// only wraps the handler h, so that h requires a further right in addition to the route's right.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {

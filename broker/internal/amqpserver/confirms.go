@@ -15,30 +15,30 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.tally.flush(ch.conn) // Earlier publishes count as sent without confirms.
+	ch.conn.tally.flush(ch.conn) // The statistics count earlier publishes as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	ch.replyUnless(m.NoWait, &amqp.ConfirmSelectOk{})
 	return nil
 }
 
 // confirms tracks which of a channel's publishes are confirmed, and reports them in as few frames
-// as possible. One basic.ack with the flag "multiple" set covers all publishes below the lowest
+// as possible. One basic.ack with the flag "multiple" covers all publishes below the lowest
 // unconfirmed one.
 //
 // Publishes to queues of several groups are confirmed out of order. The struct therefore keeps one
-// bit for each publish above the lowest unconfirmed one. Guarded by the outbox's mutex.
+// bit for each publish above the lowest unconfirmed one. The outbox's mutex guards the struct.
 type confirms struct {
 	channel uint16
-	// confirms.published counts the channel's publishes, so it equals the tag of the last publish.
+	// This counter holds the number of the channel's publishes, so it equals the tag of the last publish.
 	published atomic.Uint64
 	listed    bool // whether this struct is in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// confirms.total counts the tags passed to markConfirmed. confirms.confirmed omits nacked tags.
+	// The first counter below counts all tags passed to markConfirmed. The second omits the nacked tags.
 	total, confirmed uint64
-	// low is the tag up to which all confirms were sent.
+	// The confirms for all tags up to and including this one were sent.
 	low uint64
-	// words is a bitmap with a bit for each tag above confirms.low. A bit is set once the tag's
-	// confirm was sent. words[0] starts at the tag base*64. The slice is empty while publishes are
+	// This bitmap has a bit for each tag above confirms.low. A bit is set once the tag's confirm was
+	// sent. words[0] starts at the tag confirms.base*64. The slice is empty while publishes are
 	// confirmed in order.
 	words []uint64
 	base  uint64
@@ -83,7 +83,7 @@ func (o *outbox) arePipelining(publishes []confirmRange) bool {
 }
 
 // appendFrames appends basic.ack and basic.nack for the tags marked since the last call.
-// Nacks come first, one for each publish, so that an ack with "multiple" set cannot cover them.
+// Nacks come first, one for each publish, so that an ack with the flag "multiple" cannot cover them.
 func (c *confirms) appendFrames(dst []byte) []byte {
 	if c.closed {
 		c.unsent = nil
@@ -96,7 +96,7 @@ func (c *confirms) appendFrames(dst []byte) []byte {
 		c.setBits(r.first, r.last)
 	}
 	c.advance()
-	// One ack with "multiple" set covers all tags up to c.low.
+	// One ack with the flag "multiple" covers all tags up to c.low.
 	var top, count uint64
 	for _, r := range c.unsent {
 		if !r.nack && r.first <= c.low {
@@ -169,7 +169,7 @@ type confirmRange struct {
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
 	refused     bool // the group accepted the submission but refused these publishes
-	// shared is set for a single publish that goes to several groups.
+	// This field is set only if the range is a single publish that goes to several groups.
 	shared *sharedConfirm
 }
 
@@ -180,8 +180,8 @@ type sharedConfirm struct {
 	refused bool
 }
 
-// errRefused says that a publish was refused. Either its sequence number is too far below its
-// producer's highest sequence number, or a queue is full.
+// errRefused says that a publish was refused. Either a queue is full, or the publish's sequence
+// number is too far below the producer's highest sequence number.
 var errRefused = errors.New("broker: a publish was refused")
 
 func isRefusal(r *queue.OpResult) bool { return r.Code == queue.TooOld || r.Code == queue.Full }

@@ -44,6 +44,6 @@ func TestReadersShareAnEntry(t *testing.T) {
 	}
 	another := &queuegroup.Group{Bodies: &countedLog{err: log.ErrNotFound}}
 	if _, err := source.Reader(t.Context(), nil).readEntry(another, entry.Ref{Index: 1, Size: 1}); !errors.Is(err, log.ErrNotFound) {
-		t.Errorf("another copy of the group returned %v, want the error of its own log", err)
+		t.Errorf("reading from another copy of the group returned %v, want the error of that copy's log", err)
 	}
 }

@@ -11,7 +11,7 @@ func (p *peers) announce(name string, level uint64, groups int) {
 	}
 }
 
-// mostGroups returns the highest number of queue groups at any trusted broker. The numbers can
+// mostGroups returns the highest number of queue groups that any trusted broker has. The numbers can
 // differ because each broker follows its own flags until the topology has a member list.
 func (p *peers) mostGroups() (groups int) {
 	p.mu.Lock()

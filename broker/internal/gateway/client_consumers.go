@@ -14,21 +14,22 @@ import (
 // Receiver holds the callbacks through which a group reaches a connection. They run on the
 // goroutine that receives from the leader. They must not block, and Deliver must not keep its slice.
 type Receiver struct {
-	// Deliver receives deliveries, and the epoch of Config.Pause in which they arrived.
+	// Deliver receives deliveries, and the epoch in which they arrived. Each pause of the process
+	// starts a new epoch (see Config.Pause).
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
 	// Cancelled is called when the consumer's queue is deleted (basic.cancel).
 	Cancelled func(queue.ConsumerID)
 }
 
-// GetReply answers basic.get. Found is false if the queue is empty.
+// GetReply answers basic.get. GetReply.Found is false if the queue is empty.
 type GetReply struct {
 	Found     bool
 	Delivery  queue.Delivery
 	Epoch     uint32 // Config.Pause's epoch when the reply arrived
 	Remaining uint64
 	Err       error
-	// Written is set for a no-ack get. Calling it settles the message. Call it after get-ok is written
-	// to the socket. Until then the message counts as unacked.
+	// Written is a callback that settles the message. It is set only for a no-ack get. Call it after
+	// get-ok is written to the socket. Until then the message counts as unacked.
 	Written func()
 }
 
@@ -110,8 +111,8 @@ func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Subm
 	}
 }
 
-// Limit sets the prefetch that all consumers of a channel share: basic.qos with global set.
-// 0 is no limit.
+// Limit sets the prefetch that all consumers of a channel share (basic.qos with the flag "global").
+// A prefetch of 0 means no limit.
 func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,8 +212,8 @@ func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
 }
 
 // requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
-// channel until they are dead-lettered. MsgClose alone is not enough: the current leader would
-// requeue the messages, but a new leader would not know that they had been delivered.
+// channel until they are dead-lettered. Sending only MsgClose would not be enough. The current leader
+// would requeue the messages, but a new leader would not know that they had been delivered.
 // REQUIRES: mu held.
 func (c *Client) requeueUnacked(id queue.ChannelID) {
 	ch := c.mu.channels[id]

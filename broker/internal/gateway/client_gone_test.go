@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Regression test: requests to a group whose only copy was lost blocked until its broker came back.
+// Regression test: if the broker with a group's only copy was lost, requests to the group blocked
+// until that broker came back.
 func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	there := u.Remote
@@ -78,7 +79,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	}
 }
 
-// Regression test: the next leader applied a submission although its caller had stopped waiting.
+// Regression test: the next leader applied a submission although the submitter had stopped waiting.
 func TestWithdrawnSubmissionIsNotSentToTheNextLeader(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	ended, end := context.WithCancel(t.Context())

@@ -6,8 +6,8 @@ import "time"
 // the channels still own all their deliveries. If not, the leader answers MsgNotLeader, and the
 // Client resumes the session: it sends a new MsgHello and its state.
 //
-// Resuming after every pause would be simpler, but a resume discards the results in flight. A
-// broker that is starved of CPU pauses several times a second, and would never confirm a publish.
+// Resuming after every pause would be simpler, but resuming discards the results in flight. A broker
+// that is starved of CPU pauses several times a second, so it would never confirm a publish.
 // REQUIRES: mu held.
 func (c *Client) checkSession(now time.Time) {
 	if !c.mu.checkedAt.IsZero() {

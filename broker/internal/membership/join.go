@@ -26,15 +26,15 @@ type joinRequest struct {
 	Name string `json:"name"`
 	// Backbone is the address at which other brokers reach the sender.
 	Backbone string `json:"backbone"`
-	// Identity is the incarnation of the sender's data directory.
+	// Identity is the incarnation (the id) of the sender's data directory.
 	Identity uint64 `json:"identity"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
 	// At lists the addresses at which the sender looks for the cluster. These addresses distinguish
 	// clusters that share external NATS servers.
 	At []string `json:"at"`
-	// Member is set if the sender does not want to join, but only asks whether it was removed. It holds
-	// the sender's raft id. In that case, all other fields except Name are ignored.
+	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
+	// was removed. In that case, all other fields except Name are ignored.
 	Member uint64 `json:"member,omitempty"`
 }
 
@@ -43,8 +43,8 @@ type joinAnswer struct {
 	Members *topology.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
-	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
-	// recovered without the requester.
+	// The first flag is true if the requester was removed from the cluster. The second is true if the
+	// cluster was recovered without the requester.
 	Removed bool `json:"removed,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
 }

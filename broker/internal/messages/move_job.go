@@ -31,7 +31,7 @@ type moveJob struct {
 	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
 	term     uint64 // the term in which the messages were claimed
-	died     int    // messages that a full target queue dead-lettered
+	died     int    // the number of messages that a full target queue dead-lettered
 	result
 }
 
@@ -199,7 +199,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 // checkRetry checks a retried message: one that goes back to the queue that dead-lettered it. It returns
 // httpapi.ErrForbidden unless the user may publish with the message's exchange and routing key. The
 // check is needed because both values come from the x-death header, which any publisher can write. A
-// message that moves to a named queue keeps its exchange and key, and is not checked.
+// message that moves to a queue named by the user keeps its exchange and key, and is not checked.
 func (j *moveJob) checkRetry(l *letter) error {
 	if j.to != nil || j.user == "" {
 		return nil

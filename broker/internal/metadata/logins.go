@@ -17,10 +17,11 @@ import (
 
 const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
-	// login from the address waits for a turn; at most maxGuesses logins have a turn at a time. A login
-	// with a correct password ends its turn at once; any other login ends its turn after guessPause.
-	// Logins with correct passwords must also wait for a turn. If they did not, an attacker could treat
-	// any late answer as a refusal, and try the next password at once.
+	// login from the address waits for a turn, that is, for permission to check its password. At most
+	// maxGuesses logins have a turn at a time. A login with a correct password ends its turn at once.
+	// Any other login ends its turn after guessPause. Logins with correct passwords must also wait for
+	// a turn. Otherwise an attacker could treat any late answer as a refusal, and try the next
+	// password at once.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
@@ -28,7 +29,7 @@ const (
 	maxWaitingByName    = 512
 	maxWaitingByAddress = 1024
 	maxWaiting          = 4096
-	// The first freeLines refusals for an address are logged, and then one per lineInterval.
+	// The first freeLines refusals for an address are logged. After that, one is logged per lineInterval.
 	freeLines    = 5
 	lineInterval = 10 * time.Second
 	// maxGuessers bounds the addresses that are remembered.
@@ -197,9 +198,9 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	return more, true
 }
 
-// makeRoom shrinks l.guessers if it is full. It drops addresses that have regained all their free
-// guesses, and arbitrary addresses until at most half remain. It costs O(maxGuessers), which is
-// amortized O(1) per new address.
+// makeRoom shrinks l.guessers if it is full. It drops the addresses that have regained all their free
+// guesses. It also drops arbitrary addresses until at most half remain. It costs O(maxGuessers), which
+// is amortized O(1) per new address.
 func (l *logins) makeRoom() {
 	if l.guessers == nil {
 		l.guessers = make(map[netip.Prefix]*guesser)

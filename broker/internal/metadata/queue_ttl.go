@@ -26,9 +26,9 @@ func (m *Store) Expired(id entry.QueueID) {
 	})
 }
 
-// Deleted is called when a group led by this broker has deleted a queue for a client. The client's
-// broker normally unregisters the queue. This method also unregisters it, in case that broker was cut
-// off. If the queue stayed registered, publishes to it would be dropped until Reconcile next runs.
+// Deleted is called when a group led by this broker has deleted a queue for a client. Normally the
+// client's broker unregisters the queue. Deleted does so too, in case the client's broker was cut off.
+// If the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {
 		q := m.queueByID(id)
@@ -58,7 +58,7 @@ func (m *Store) finishExpiries(g *queuegroup.Group) {
 	}
 }
 
-// finishExpiry catches up with the topology and calls Expired, unless the queue has changed groups.
+// finishExpiry catches up with the topology and calls Store.Expired, unless the queue has changed groups.
 func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 	defer cancel()

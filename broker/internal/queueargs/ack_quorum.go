@@ -13,8 +13,8 @@ import (
 // have to be on disk before a publish is confirmed.
 const AckQuorumKey = "x-ack-quorum"
 
-// AckQuorums translates ack quorums into quorums of package replicate, in a cluster where each
-// group has the same number of copies. docs/clusters.md says what users are promised.
+// AckQuorums translates ack quorums into replicate.Quorum values, for a cluster in which each
+// group has the same number of copies. docs/clusters.md describes the guarantees to users.
 type AckQuorums struct {
 	copies       int
 	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
@@ -43,12 +43,12 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 	return int(q)
 }
 
-// beforeCommit reports whether a publish may be confirmed at q before it is committed.
+// beforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
-// ofCopies returns the quorum of n copies. Even if n equals the majority, it returns n instead of
-// QuorumMajority, because the size of a majority differs between groups while the number of copies
-// is being changed.
+// ofCopies returns the quorum that requires n copies. Even if n equals the majority, it returns n
+// instead of QuorumMajority. The reason is that the size of a majority differs between groups while
+// the number of copies is being changed.
 func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	if k.copies == 1 {
 		return replicate.QuorumMajority
@@ -103,12 +103,12 @@ func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 	return a
 }
 
-// ForPublish returns the quorum at which a publish is confirmed: the stronger of the queue's quorum
-// and the header's.
+// ForPublish returns the quorum at which a publish is confirmed. That is the queue's quorum or the
+// quorum in the publish's x-ack-quorum header, whichever is stronger.
 //
-// A header quorum that is stronger than the queue's but still below the majority is raised to the
-// majority. The reason is that elections know nothing of headers: they search for confirmed entries
-// based on queue quorums only (metadata.SmallestQuorum).
+// If the header's quorum is stronger than the queue's but still below the majority, it is raised to the
+// majority. The reason is that elections know nothing of headers. They use only the queues' quorums
+// when they search for confirmed entries (metadata.SmallestQuorum).
 func (k AckQuorums) ForPublish(queue, header replicate.Quorum) replicate.Quorum {
 	q := k.Stronger(queue, header)
 	if q != queue && k.beforeCommit(q) {

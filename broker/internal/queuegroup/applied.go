@@ -41,7 +41,7 @@ func (a *appliedIndex) wake() {
 }
 
 // applyTimeout is how long a mirror may take to apply a message's entry after the leader has
-// delivered the message. A round trip is enough; a mirror that needs longer is in trouble.
+// delivered the message. Normally that takes one round trip, so a longer delay indicates a fault.
 const applyTimeout = 5 * time.Second
 
 var errLagging = errors.New("broker: the mirror has not caught up")
@@ -49,7 +49,7 @@ var errLagging = errors.New("broker: the mirror has not caught up")
 // Applied returns the index of the last entry that this broker has applied. Safe from any goroutine.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
-// AwaitApplied waits until the entry at index is applied locally. It fails after applyTimeout,
+// AwaitApplied waits until the entry at the given index is applied locally. It fails after applyTimeout,
 // except while a checkpoint is being received, which may take a long time. Safe from any goroutine.
 func (g *Group) AwaitApplied(index uint64) error {
 	a := &g.applied

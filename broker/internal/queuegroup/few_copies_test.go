@@ -26,7 +26,8 @@ func TestDeliveryDoesNotWaitForAckQuorum(t *testing.T) {
 	u.peers[1].expect("1")
 }
 
-// Regression: a rejection was never answered, although its redelivered mark was committed.
+// Regression: a rejection was never answered, although the op that marks the message as redelivered
+// was committed.
 func TestRejectionDoesNotWaitForAckQuorum(t *testing.T) {
 	u := newConfiguredLeader(t, raftgroup.Config{ConfirmTimeout: time.Minute}, "b1", "b2")
 	worker := &deadLetterLog{}

@@ -6,8 +6,8 @@ import "time"
 // (elect.Beat) show that its leader is alive. This matters because most groups are idle, and a tick
 // costs as much as a message.
 //
-// New work rouses the loop, which then ticks again. Urgent calls are the exception: each urgent
-// call decides whether to call Rouse.
+// New work rouses (wakes) the loop, which then ticks again. Urgent calls are the exception: each
+// urgent call decides for itself whether to call Rouse.
 //
 // A roused leader may have been deposed without knowing, so it delivers nothing until a
 // ReadIndex round confirms its leadership. Such a round is faster than waiting for the commit of
@@ -24,8 +24,8 @@ const (
 type quiescence struct {
 	quiet     int // ticks in a row in which nothing happened
 	quiescent bool
-	interval  time.Duration // until the next tick, while quiescent
-	unproved  uint64        // the ReadIndex round that must confirm a roused leader; 0 for none
+	interval  time.Duration // the time until the next tick, while the loop is quiescent
+	unproved  uint64        // the ReadIndex round that must confirm the leadership after Rouse; 0 for none
 }
 
 // Quiescent reports whether the loop is idle and has stopped ticking.
@@ -65,7 +65,7 @@ func (l *Loop) Rouse() {
 	}
 }
 
-// checkProof ends a roused leader's wait once ReadIndex has confirmed that it still leads.
+// checkProof ends a roused leader's wait once ReadIndex has confirmed that this broker still leads.
 func (l *Loop) checkProof() {
 	if q := &l.quiescence; q.unproved != 0 && l.consensus.ReadConfirmed() >= q.unproved {
 		q.unproved = 0

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// While a copy is being replaced, a majority of the remaining copies can commit an entry. That may
-// be fewer disks than the ack quorum "majority" promises.
+// While a copy is being replaced, a majority of the remaining copies can commit an entry. The entry
+// may then be on fewer disks than the ack quorum "majority" promises.
 func TestMajorityQuorumMayNeedMoreCopiesThanCommit(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.submit(1, atMajority, false)
@@ -43,7 +43,7 @@ func TestWeakConfirmsGoOutBeforeTheCommitAndStrongOnesAfter(t *testing.T) {
 	u.expect("4 done")
 	u.submit(7, atAll, false)
 	u.consensus.commit, u.consensus.confirms[atAll] = 7, 7
-	u.expect("7 done") // Confirmed at once, since all copies have the entry at the commit.
+	u.expect("7 done") // This is confirmed at once, since all copies have the entry when it is committed.
 }
 
 func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {

@@ -16,7 +16,7 @@ func TestConnectionAndChannelLimitsAreClusterWide(t *testing.T) {
 	c := bt.StartCluster(t, 3)
 	c.Leader(1)
 	limit := func(path string) { bt.Request(t, c.Brokers["b1"], bt.Guest, "PUT", path, `{"value":2}`, 204) }
-	// enters reports whether a broker accepts one more connection.
+	// This helper reports whether a broker accepts one more connection.
 	enters := func(name string) bool {
 		t.Helper()
 		conn, err := amqp091.Dial("amqp://guest:guest@" + c.Address(name) + "/")

@@ -56,7 +56,7 @@ var ErrSilent = errors.New("")
 func (f *Error) Error() string { return f.Err.Error() }
 func (f *Error) Unwrap() error { return f.Err }
 
-// Errorf returns an Error with a hint; hint may be empty.
+// Errorf returns an Error with the given exit code and hint. The hint may be empty.
 func Errorf(code int, hint, format string, args ...any) error {
 	return &Error{code, fmt.Errorf(format, args...), hint}
 }
@@ -126,7 +126,7 @@ func notFoundHint(reason string) string {
 	}
 }
 
-// refusals gives a hint for each reason why a broker may refuse a declaration.
+// This table gives a hint for each reason why a broker may refuse a declaration.
 var refusals = []struct{ says, hint string }{
 	{"inequivalent arg", "it exists with other properties: declare it with the same ones, or delete it first"},
 	{"got longstr", "NAME=5 is a string; write NAME:=5 for a number"},

@@ -28,10 +28,9 @@ func RestoreCommand() *cli.Command {
 number of brokers, copies and groups. When the command ends, the messages are as
 safe as published ones. Users are restored last, so that their clients find
 everything in place.
-
 Existing objects that match the backup are kept. If an object differs, or a queue
-already holds messages, the command names it and changes nothing. If the restore
-fails later, the new queues are deleted, and you can try again.
+already holds messages, the command reports the conflict and changes nothing. If
+the restore fails later, the new queues are deleted, and you can try again.
 
 Examples:
    mirrormq restore monday.backup
@@ -76,12 +75,13 @@ func restore(c *cli.Context, path string) error {
 	}
 	kept := ""
 	if restored.Kept > 0 {
-		kept = "; " + ui.Thousands(restored.Kept) + " vhosts, queues and the like were there already"
+		kept = "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"
 	}
 	return ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), kept)
 }
 
-// sendBackup uploads a backup for a broker to restore. size is 0 if unknown.
+// sendBackup uploads a backup for a broker to restore. The last argument is the backup's size, or 0
+// if the size is unknown.
 func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Restored, err error) {
 	ctx, moved, stop := withIdleTimeout(c)
 	defer stop()
@@ -115,7 +115,7 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Re
 	return restored, err
 }
 
-// bytesLine formats the progress as n out of total bytes. total is 0 if unknown.
+// bytesLine formats the progress as n bytes out of a total. A total of 0 means that the total is unknown.
 func bytesLine(n, total int64, took time.Duration) string {
 	line := bytesize.Format(n)
 	if total > 0 {

@@ -118,7 +118,7 @@ func watchOnScreen(c *cli.Context) error {
 	}
 }
 
-// troubleOf returns a block that shows err and marks the data below it as stale.
+// troubleOf returns a block of lines that shows err and marks the data below the block as stale.
 func troubleOf(err error) []block {
 	if err == nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// The test's own pid simulates a pid that was reused after the broker crashed.
+// The test's own process id simulates an id that another process got after the broker crashed.
 func TestAStalePIDIsNotAdopted(t *testing.T) {
 	server := httptest.NewUnstartedServer(nil)
 	defer server.Close()

@@ -20,20 +20,20 @@ type manifest struct {
 	Brokers []string  `json:"brokers"`
 	Ended   time.Time `json:"ended"` // when the last broker exited
 	Users   []user    `json:"users"`
-	// Redeclaring these exchanges, and the queues with their arguments, must succeed.
+	// Redeclaring these exchanges must succeed. So must redeclaring the queues below with their arguments.
 	Exchanges []exchange `json:"exchanges"`
-	// Queues is the state of the queues at the time Ended plus the constant "soon".
+	// Queues is the state of the queues one minute after the last broker exited.
 	Queues []queueState `json:"queues"`
-	// Later lists the queues whose state has changed by the time Ended plus the constant "later".
+	// Later lists the queues whose state is different 60 days after the last broker exited.
 	Later     []queueState `json:"later"`
 	Routes    []route      `json:"routes"`
 	Producers []producer   `json:"producers"`
 	// Gone lists the queues that were deleted or did not outlive their broker.
 	Gone []string `json:"gone"`
 
-	// The data sets of release 0.1.0 have none of the following fields.
+	// The data sets of MirrorMQ 0.1.0 have none of the following fields.
 	Settings []setting `json:"settings"`
-	// FullVhosts have as many queues as their limit allows.
+	// FullVhosts lists the vhosts that have as many queues as their limit allows.
 	FullVhosts []string `json:"full_vhosts"`
 	// SessionKey is a hash of the key that signs sessions.
 	SessionKey string `json:"session_key"`
@@ -50,9 +50,9 @@ func (m *manifest) user(name string) *user {
 }
 
 const (
-	// At Ended + soon, all short TTLs have expired and no long one has.
+	// This long after manifest.Ended, all short TTLs have expired, and no long TTL has.
 	soon = time.Minute
-	// At Ended + later, all TTLs have expired and all producers are forgotten.
+	// This long after manifest.Ended, all TTLs have expired and all producers are forgotten.
 	later = 60 * 24 * time.Hour
 )
 
@@ -97,8 +97,9 @@ type route struct {
 	To       []string          `json:"to"`
 }
 
-// producer is an idempotent producer of a queue. The broker confirms but drops publishes with the
-// sequence numbers in the field Had. It enqueues those in the field New, and nacks those in TooOld.
+// producer is an idempotent producer of a queue. Its three lists hold sequence numbers. The broker must
+// confirm but drop publishes with the numbers in producer.Had. It must enqueue those in producer.New,
+// and nack those in producer.TooOld.
 type producer struct {
 	User   string  `json:"user,omitempty"` // guest if empty
 	Vhost  string  `json:"vhost"`
