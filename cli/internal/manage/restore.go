@@ -28,6 +28,7 @@ func RestoreCommand() *cli.Command {
 number of brokers, copies and groups. When the command ends, the messages are as
 safe as published ones. Users are restored last, so that their clients find
 everything in place.
+
 Existing objects that match the backup are kept. If an object differs, or a queue
 already holds messages, the command reports the conflict and changes nothing. If
 the restore fails later, the new queues are deleted, and you can try again.
