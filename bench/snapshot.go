@@ -37,8 +37,8 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 	return s, nil
 }
 
-// endMeasuring ends the measurement. It stores in result how much the counters have grown since the
-// given snapshot.
+// endMeasuring ends the measurement. It stores in the report how much the counters have grown since
+// the given snapshot.
 func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, result *report.Report) error {
 	s, err := r.snapshot(ctx, target)
 	r.phase.Store(draining)

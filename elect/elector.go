@@ -27,19 +27,20 @@ type LocalState struct {
 	Leader string
 	// Last is the position of raft's last entry, durable or not. Voters compare this position.
 	Last entry.Position
-	// Fence is the term below which this member durably refuses leaders, as requested by the action
-	// Fence. A refused leader cannot append anything after the position LocalState.Last.
+	// Fence is a term: this member durably refuses all leaders of lower terms, as the action Fence
+	// requested. A refused leader cannot append anything after the position LocalState.Last.
 	Fence uint64
 	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
 	// SmallestQuorum is the smallest ack quorum in use in the group, 0 if it is not
-	// known. If 1 < SmallestQuorum < majority, rounds wait for fenced positions.
+	// known. If 1 < SmallestQuorum < majority, election rounds wait until the voters report log
+	// positions that a fence has made final.
 	SmallestQuorum int
 	// Missed maps a broker's name to the number of living brokers that can't reach that broker. The map
 	// is nil if all links work. It may include brokers that don't vote, and must not be changed.
 	Missed map[string]int
-	// Mirrors is the leader's view of the other voters; some may be absent. The owner may reuse the
-	// slice after SetState returns.
+	// Mirrors is the leader's view of the other voters. The list may be incomplete. The caller may
+	// reuse the slice after SetState returns.
 	Mirrors []Mirror
 }
 
@@ -48,14 +49,14 @@ type Mirror struct {
 	Name string
 	// Match is the highest index that the mirror is known to have.
 	Match uint64
-	// Active is whether the mirror answered within an election timeout.
+	// Active is true if the mirror answered within an election timeout.
 	Active bool
 }
 
-// voter is this broker's view of a voter, possibly itself.
+// voter is this broker's view of one voter, which may be this broker itself.
 type voter struct {
 	name string
-	// voter.up is true if the backbone reaches the voter. voter.stopping is true if the voter has
+	// The first flag is true if the backbone reaches the voter. The second is true if the voter has
 	// begun to shut down since it came up. A stopping voter would hand over any leadership at once.
 	up, stopping bool
 
@@ -66,16 +67,16 @@ type voter struct {
 	last                                    entry.Position
 	fenced, needsFences, unfit, campaigning bool
 	fencedSince                             time.Time
-	// leaderAliveAt is when the voter last objected to a round.
+	// leaderAliveAt is when the voter last objected to an election round with a LeaderAlive message.
 	leaderAliveAt time.Time
 
 	// These fields are maintained only on the leader. activeAt is when the voter was last active.
-	// caughtUpSince is the time since which the voter has been alive and at most caughtUp entries
-	// behind, or zero. transferredAt is when the voter was last given leadership.
+	// caughtUpSince is the time since which the voter has been alive and has lagged by no more entries
+	// than the constant caughtUp, or zero. transferredAt is when the voter was last given leadership.
 	match                                  uint64
 	activeAt, caughtUpSince, transferredAt time.Time
-	// missedSince is when other brokers began to miss (fail to reach) this living voter, or zero.
-	// missedAt is the last time at which the voter had been missed for at least missedTime.
+	// missedSince is the time since which other brokers can't reach this living voter, or zero.
+	// missedAt is the last time at which that condition had lasted for at least missedTime.
 	missedSince, missedAt time.Time
 
 	// losses counts how often the voter was lost while leading. lostAt is the time of the last loss.
@@ -83,8 +84,9 @@ type voter struct {
 	lostAt time.Time
 }
 
-// If the gap between two inputs exceeds stallAfter, this broker assumes that it was paused itself.
-// The leader's silence then proves nothing. The owner must call Tick at shorter intervals.
+// If the gap between two inputs exceeds stallAfter, this broker assumes that its own process was
+// paused. The leader's silence then proves nothing. The Elector's owner must call Tick at intervals
+// shorter than stallAfter.
 const stallAfter = 150 * time.Millisecond
 
 // drainTime is how long stale messages may keep arriving after a pause.
@@ -111,15 +113,15 @@ type Elector struct {
 	round                   *round
 	// lastCampaign is this broker's latest campaign.
 	lastCampaign campaign
-	// transferring is the last transfer that this broker or a leader announced.
+	// transferring is the last leadership transfer that this broker or a leader announced.
 	transferring announcedTransfer
-	// Elector.stopping is true while this broker is being stopped. stoppingSentAt is when this broker
-	// last sent a Stopping message.
+	// stopping is true while this broker is being stopped. stoppingSentAt is when this broker last sent
+	// a Stopping message.
 	stopping       bool
 	stoppingSentAt time.Time
-	// pendingPromotion is a promotion that this broker observed. It is held back until the time
-	// pendingUntil, in case the new leader's own report arrives. earlyPromotion is a report that
-	// arrived before the leader's first beat.
+	// pendingPromotion is a promotion (a change of leader) that this broker observed. The Elector holds
+	// it back until the time pendingUntil, in case the new leader's own report of it arrives.
+	// earlyPromotion is such a report that arrived before the new leader's first beat.
 	pendingPromotion *Promotion
 	pendingUntil     time.Time
 	earlyPromotion   *Promotion
@@ -151,8 +153,8 @@ func (e *Elector) setVoters(names []string) {
 	}
 }
 
-// SetVoters changes the voters, the preferred leader first. A new voter counts as down until
-// PeerUp.
+// SetVoters changes the voters. The list begins with the preferred leader. A new voter counts as down
+// until PeerUp is called for it.
 //
 // Errors: ErrConfig.
 func (e *Elector) SetVoters(now time.Time, voters []string) error {
@@ -167,8 +169,8 @@ func (e *Elector) SetVoters(now time.Time, voters []string) error {
 // SetListeners changes Config.Listeners.
 func (e *Elector) SetListeners(names []string) { e.config.Listeners = names }
 
-// SetState reports this broker's state in the group. The owner calls it at each tick
-// and whenever raft may have changed the state, before other inputs of the same moment.
+// SetState reports this broker's state in the group. The owner calls it at each tick and whenever
+// raft may have changed the state. If there are other inputs at the same moment, SetState comes first.
 func (e *Elector) SetState(now time.Time, local LocalState) {
 	e.noteInput(now)
 	mirrors := local.Mirrors
@@ -238,7 +240,7 @@ func (e *Elector) step(now time.Time) {
 	case e.Leads():
 		e.actAsLeader(now)
 	case e.local.Role == Leader:
-		// Another broker leads a higher term, and raft will soon learn of it.
+		// Another broker leads in a higher term, and raft will soon learn of that term.
 	case e.round != nil:
 		e.decide(now)
 	case e.isLeaderMissing(now, e.config.Timing.LeaderTimeout):
@@ -310,15 +312,15 @@ func (e *Elector) Actions(dst []Action) []Action {
 }
 
 // Leads reports whether this broker leads the group and has heard of no leader of a higher term. If
-// a leader's process was paused, its Elector may hear of the successor before raft does. The broker
+// a leader's process was paused, its Elector may hear of the new leader before raft does. The broker
 // may send beats, confirms and deliveries only while Leads is true.
 func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name == e.config.Self }
 
-// RefusesBelow returns the lowest term whose leader this broker accepts, or 0 if it accepts all. The
-// owner must drop appends, heartbeats and snapshots of lower terms. Once a majority agrees that the
-// leader is lost, that leader's messages only disturb the election: each message would end this
-// broker's candidacy and change this broker's log position. Unlike a Fence, the refusal ends when the
-// leader is heard again.
+// RefusesBelow returns the lowest term whose leader this broker accepts, or 0 if the broker accepts
+// every leader. The owner must drop appends, heartbeats and snapshots of lower terms. Once a majority
+// agrees that the leader is lost, that leader's messages only disturb the election: each message
+// would end this broker's candidacy and change this broker's log position. Unlike a Fence, the
+// refusal ends when the leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
 // DisablesElectionTimeout reports whether raft's ticks must not start elections. That is the case

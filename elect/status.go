@@ -8,17 +8,17 @@ import (
 
 // Status describes a group's election state, for status output.
 type Status struct {
-	// Leader is the leader that this broker hears, "" for none; Term is its term.
+	// Leader is the leader that this broker hears from, "" for none. Term is that leader's term.
 	Leader string
 	Term   uint64
-	// Position comes from the leader's last beat. It is zero if this broker leads.
+	// Position is the end of the leader's log, from its last beat. It is zero if this broker leads.
 	Position entry.Position
 	// Heard is when the leader was last heard or, without a leader, when leadership was lost.
 	Heard time.Time
-	// Round is the number of the open round, 0 for none; Opened is when it was opened.
+	// Round is the number of the open election round, 0 for none. Opened is when that round was opened.
 	Round  uint64
 	Opened time.Time
-	// Positions lists the positions in the open round, best first.
+	// Positions lists the mirrors' log positions that are known in the open round, best first.
 	Positions []MirrorPosition
 }
 

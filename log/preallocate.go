@@ -30,7 +30,7 @@ func (w *writer) reuseSpare(path string) error {
 	if spare == "" {
 		return nil
 	}
-	return ignoreMissing(w.log.files.rename(spare, path)) // An operator may have removed it.
+	return ignoreMissing(w.log.files.rename(spare, path)) // An operator may have removed the spare file.
 }
 
 // preallocate writes zeros after a small batch that has made the newest segment grow.

@@ -15,8 +15,8 @@ const (
 	rangePlaces = 64
 )
 
-// A located value is an entry's place (its location on disk) together with its segment. The value is
-// valid until the segment is dropped.
+// located holds an entry's place (its location on disk) together with the entry's segment. The value
+// is valid until the segment is dropped.
 type located struct {
 	place
 	file *segment
@@ -44,9 +44,9 @@ func (l *Log) locateLocked(id entry.GroupID, i uint64) (located, error) {
 	return located{}, notFound(id, i)
 }
 
-// Read returns the payload of an entry in dst[:0], after verifying its checksum.
-// Errors: ErrNotFound, a *DamagedError, or an I/O error. It takes one pread and never
-// waits for an fsync. Entries below the group's checkpoint can be read until they are released.
+// Read returns the payload of an entry in dst[:0], after verifying the entry's checksum. It takes one
+// pread and never waits for an fsync. Entries below the group's checkpoint can be read until they are
+// released. Errors: ErrNotFound, a *DamagedError, or an I/O error.
 func (l *Log) Read(id entry.GroupID, index uint64, dst []byte) ([]byte, error) {
 	e, err := l.ReadEntry(id, index, dst)
 	return e.Payload, err
@@ -90,7 +90,7 @@ func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 }
 
 // hasLeft reports whether an entry is no longer at the given place. If so, a read error at that place
-// is harmless, because compaction drops a segment only after it has copied the live entries.
+// is harmless, because compaction copies a segment's live entries before it drops the segment.
 func (l *Log) hasLeft(id entry.GroupID, index uint64, from located) bool {
 	at, err := l.locate(id, index)
 	return err != nil || !at.same(from.place)
@@ -108,8 +108,8 @@ func verify(b []byte, id entry.GroupID, index uint64, at located) (record, []byt
 	return r, payload, nil
 }
 
-// ReadRange calls fn for each entry from first to last, both included, reading ahead in large
-// pieces. The payload is valid until fn returns. ReadRange stops at fn's first error and returns
+// ReadRange calls fn for each entry in the given range of indexes, both ends included. It reads ahead
+// in large pieces. The payload is valid until fn returns. ReadRange stops at fn's first error and returns
 // that error. For a missing entry it returns ErrNotFound. If an entry is overwritten meanwhile, fn
 // may get the old entry or the new one.
 func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) error) error {
@@ -156,9 +156,9 @@ func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) err
 type window struct {
 	file   *segment
 	offset int64
-	bytes  []byte // the filled part of buffer
+	bytes  []byte // the filled part of the buffer
 	buffer []byte
-	large  []byte // for a record that is larger than buffer
+	large  []byte // for a record that does not fit in the buffer
 }
 
 func (l *Log) window() *window {

@@ -9,11 +9,11 @@ import (
 	"unsafe"
 )
 
-// syncData syncs f's data, and only the metadata needed to read it. It skips the modification time,
-// which would force the file system to write its journal.
+// syncData syncs f's data, and only the metadata that is needed to read the data. It skips the
+// modification time, because syncing that would force the file system to write its journal.
 //
-// It uses Linux' asynchronous I/O (io_submit(2) with IOCB_CMD_FDSYNC), so that the goroutine waits
-// as it would for a socket. A thread that blocks in fdatasync holds its processor until Go's
+// It uses the asynchronous I/O of Linux (io_submit(2) with IOCB_CMD_FDSYNC), so that the goroutine
+// waits as it would for a socket. A thread that blocks in fdatasync holds its processor until Go's
 // monitor thread notices. The blocked thread also makes the monitor poll every 20 µs. In a broker
 // that confirms one message at a time, this overhead cost more than handling the messages. If the
 // kernel lacks or forbids asynchronous I/O, syncData falls back to fdatasync.
@@ -46,8 +46,8 @@ func syncData(f *os.File) error {
 	return nil
 }
 
-// aioContext is a context of Linux' asynchronous I/O for one call at a time, with an
-// eventfd that signals the completion.
+// aioContext is a Linux context for asynchronous I/O. It serves one call at a time, and has an
+// eventfd that signals the call's completion.
 type aioContext struct {
 	context uintptr
 	number  uint32
@@ -141,8 +141,8 @@ func newContext() (*aioContext, error) {
 }
 
 // probe returns an error if the kernel or a sandbox forbids io_submit or io_getevents. It must run
-// before the first sync. The kernel reports a write error only once, so a sync whose result can't be
-// collected may consume an error that no later fdatasync reports.
+// before the first sync, because the kernel reports a write error only once. If the result of a sync
+// could not be collected, its error might be lost, and no later fdatasync would report that error.
 func (a *aioContext) probe() error {
 	if _, _, e := syscall.RawSyscall(syscall.SYS_IO_SUBMIT, a.context, 0, uintptr(unsafe.Pointer(&a.list))); e != 0 {
 		return e

@@ -4,7 +4,7 @@
 // It needs only Go, and no container engine. The build is reproducible: all files get the timestamp
 // in SOURCE_DATE_EPOCH, which the Makefile takes from the commit.
 //
-// It is a separate module, so that users of the SDK don't inherit its dependencies.
+// The command is a separate module, so that users of the SDK don't inherit the command's dependencies.
 package main
 
 import (

@@ -21,8 +21,8 @@ func (m *Machine) noteTime() {
 	}
 }
 
-// forgetTime removes a released entry's timestamp. If the next entry has no timestamp of its own, it
-// inherits the removed one.
+// forgetTime removes a released entry's timestamp. If the next entry has no timestamp of its own,
+// that entry inherits the removed timestamp.
 func (m *Machine) forgetTime(index uint64) {
 	at, ok := m.entryTimes.get(index)
 	if !ok {

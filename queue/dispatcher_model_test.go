@@ -23,7 +23,7 @@ type dispatchModel struct {
 	specs          map[ConsumerID]Consumer
 	unwrittenCount map[ConsumerID]uint32
 	pauses         map[ConsumerID]int
-	unwritten      []Delivery // no-ack deliveries
+	unwritten      []Delivery // no-ack deliveries that are not yet written to the client
 	prefetches     map[ChannelID]uint32
 	suspended      map[ChannelID]bool
 	lostAnswers    map[ChannelID]map[entry.QueueID][]entry.MessageID // answers to Get that were lost
@@ -46,7 +46,7 @@ type modelDelivery struct {
 	channel   ChannelID
 	counts    bool // the delivery counts towards prefetch limits
 	settling  bool
-	requeuing bool // this leader has proposed a Requeue; settling is set too
+	requeuing bool // this leader has proposed a Requeue; the previous field is then true as well
 }
 
 func newDispatchModel(m *Machine, priorities func() uint8) *dispatchModel {
@@ -195,7 +195,7 @@ func (w *dispatchModel) check(t *rapid.T, d Delivery) {
 	info, _ := w.m.Queue(d.Queue)
 	level := levelIn(info, m.ID)
 	if d.Ref != m.Ref || d.Deliveries != m.Deliveries || d.Redelivered != (m.Deliveries > 0 || m.ID <= max(level.RedeliverTo, w.redeliverUpTo[d.Queue][m.ID>>54])) || m.ID > level.HighWater {
-		t.Fatalf("delivery %+v does not match message %+v or the marks of queue %+v", d, m, info)
+		t.Fatalf("delivery %+v does not match message %+v, or the high-water and redelivery marks of queue %+v", d, m, info)
 	}
 	if d.Redelivered {
 		return
@@ -240,7 +240,7 @@ func (w *dispatchModel) awaitsReserve(q entry.QueueID, id entry.MessageID) bool 
 	return id > mark && (w.d.queues[q].levelOf(uint64(id)).reserved > uint64(mark) || w.d.NeedsReserve())
 }
 
-// removeExpired removes expired messages from the head of a queue, and stops before the id "upto". If
+// removeExpired removes expired messages from the head of a queue, and stops before the given id. If
 // that id is 0, it removes expired messages from the head of each priority.
 func (w *dispatchModel) removeExpired(q entry.QueueID, upto entry.MessageID) {
 	done := map[entry.MessageID]bool{}
@@ -422,7 +422,7 @@ func (w *dispatchModel) compare(t *rapid.T) {
 		})
 		for rank := range entry.MessageID(len(info.Lower) + 1) {
 			if next := levelIn(info, rank<<54).Last + 1; purged(next) {
-				t.Fatalf("queue %d: purge up to %d, except %v, covers the future id %d, want it spared", q, upto, except, next)
+				t.Fatalf("queue %d: a purge up to id %d, except %v, covers the future id %d; want that id excluded", q, upto, except, next)
 			}
 		}
 	}
@@ -444,8 +444,8 @@ func TestDispatcherMatchesItsModel(t *testing.T) {
 // limits are the values to choose from for consumer and channel limits.
 var limits = []uint32{0, 1, 2, 5, 40}
 
-// die rolls a die: it returns a uniformly random number below "sides". rapid's own integers are mostly
-// small, which makes some choices nearly impossible.
+// die rolls a die: it returns a uniformly random number below the given number of sides. Most of the
+// integers that package rapid draws are small, which would make some choices nearly impossible.
 func die(t *rapid.T, sides int) int {
 	u := rapid.Uint32().Draw(t, "die") * 2654435761
 	return int(uint64(u) * uint64(sides) >> 32)

@@ -74,7 +74,7 @@ func FuzzOps(f *testing.F) {
 	f.Add(sampleOps())
 	there := Settings{Vhost: "/", Name: "q"}
 	cut := there.append(binary.AppendUvarint(appendOp(nil, Adopt, 6), uint64(len(there.append(nil)))))
-	f.Add(append(cut, 0))                                                               // An Adopt with an empty arrival, which Apply does not use.
+	f.Add(append(cut, 0))                                                               // An Adopt op with an empty arrival field, which Apply does not use.
 	f.Add(append(binary.AppendUvarint(appendOp(nil, Configure, 99), 8), "00000000"...)) // There is no such queue.
 	f.Fuzz(func(t *testing.T, ops []byte) {
 		checked := checkOps(ops)

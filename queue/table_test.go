@@ -20,11 +20,11 @@ func (t *table[V]) check(fail func(string, ...any)) {
 			fail("chunk %d breaks a size invariant: %d keys, %d values, %d live keys, capacity %d", i, len(c.keys), len(c.vals), c.live, cap(c.keys))
 		}
 		if started && c.base <= previous {
-			fail("chunk %d: base %d is not above %d", i, c.base, previous)
+			fail("chunk %d: its base %d is not above the previous key %d", i, c.base, previous)
 		}
 		for slot := range c.keys {
 			if key := c.key(slot); started && key <= previous {
-				fail("chunk %d: key %d is not above %d", i, key, previous)
+				fail("chunk %d: key %d is not above the previous key %d", i, key, previous)
 			} else {
 				previous, started = key, true
 			}

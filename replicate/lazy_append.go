@@ -8,14 +8,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Lazy appends. A commit needs only a majority of the copies, so with three copies it can skip one
-// mirror. That mirror is called lazy. With Config.LazyAppends the leader collects
-// small appends to lazy mirrors and sends several as one. When publishes come one at a
-// time, this saves a third of all fsyncs and wake-ups. While the entries are delayed, they are
-// still on the disks of a majority, like any other confirmed entry.
+// Lazy appends. A commit needs only a majority of the copies, so with three copies one mirror is not
+// needed. That mirror is called lazy. With Config.LazyAppends the leader delays small appends to lazy
+// mirrors and merges several into one. When publishes come one at a time, this saves a third of all
+// fsyncs and wake-ups. A confirmed entry is still on the disks of a majority, even while its append
+// to a lazy mirror is delayed.
 //
 // A delayed append is sent when the first of these happens:
-//  1. The owner calls SendDelayed, at most 5 ms after AppendsDelayed became true.
+//  1. The node's owner calls SendDelayed, at most 5 ms after AppendsDelayed became true.
 //  2. The owner calls SendCommits for that mirror.
 //  3. The next tick occurs.
 //  4. The delayed entries exceed lazyBytes.
@@ -62,8 +62,8 @@ func (n *Node) chooseLazyMirrors() {
 	n.lazyMirrors = n.lazyMirrors[max(0, len(n.lazyMirrors)-max(0, surplus)):]
 }
 
-// isLazy reports whether an append may be delayed: its mirror is lazy, and the append is
-// small.
+// isLazy reports whether an append may be delayed. That is the case if the append is small and goes
+// to a lazy mirror.
 func (n *Node) isLazy(m *raftpb.Message) bool {
 	if !slices.Contains(n.lazyMirrors, m.GetTo()) {
 		return false

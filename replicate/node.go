@@ -15,8 +15,8 @@ var (
 	// ErrNotLeader is returned for a proposal to a member that does not lead, or is
 	// transferring leadership.
 	ErrNotLeader = errors.New("replicate: not the leader of the group")
-	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted. The owner tries
-	// again after the next Advance that applies something.
+	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted. The caller should try
+	// again after the next Advance that applies an entry.
 	ErrBusy = errors.New("replicate: too many bytes are proposed and not yet applied")
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
 	// installed, or when an Advance is due.
@@ -28,8 +28,8 @@ var (
 	ErrState = errors.New("replicate: the log and the checkpoint contradict each other")
 )
 
-// Node is one member of one group. Only the owner's loop may call its methods. Any goroutine may
-// read from its Ring.
+// Node is one member of one group. Only the loop that owns the Node may call its methods. Any
+// goroutine may read from the Node's Ring.
 type Node struct {
 	config  Config
 	raft    *raft.RawNode
@@ -51,8 +51,8 @@ type Node struct {
 	hardState HardState
 
 	applied entry.Position
-	// uncommitted counts the payload bytes that were proposed since this member became leader, and are
-	// not yet applied. proposed is the number of proposed entries not yet handed to the log.
+	// The first field counts the payload bytes that were proposed since this member became leader, and
+	// are not yet applied. The second counts the proposed entries that are not yet handed to the log.
 	uncommitted uint64
 	proposed    uint64
 
@@ -62,13 +62,13 @@ type Node struct {
 	writes  writeQueue
 	outbox  []*raftpb.Message
 	lastAck ack
-	// delayedAppends holds the delayed append of each mirror. released holds the appends that go out
-	// with the next send. See commit_piggyback.go and lazy_append.go.
+	// delayedAppends holds the delayed append of each mirror. The slice below it holds the appends that
+	// are no longer delayed and go out with the next send. See commit_piggyback.go and lazy_append.go.
 	delayedAppends map[uint64]*raftpb.Message
 	released       []*raftpb.Message
-	// lazyMirrors are the mirrors whose entries may be delayed. commitSentAt is the tick
-	// in which SendCommits was last called for a mirror. Before tick suspendedUntil
-	// no mirror is lazy.
+	// lazyMirrors are the mirrors whose entries may be delayed. commitSentAt holds, for each mirror, the
+	// tick in which SendCommits was last called for that mirror. No mirror is lazy before the tick
+	// suspendedUntil.
 	lazyMirrors    []uint64
 	commitSentAt   map[uint64]uint64
 	suspendedUntil uint64
@@ -76,7 +76,7 @@ type Node struct {
 	lastTickCommit uint64 // the commit index at the last tick
 	sizes          sizes
 
-	// installing is the number of the write that replaces the log with a checkpoint, or 0.
+	// The first field is the number of the write that replaces the log with a checkpoint, or 0.
 	// queuedWrites holds later writes, which go to the log once that write is durable.
 	// readies holds the Ready values that were taken from raft and are not handled yet.
 	installing   uint64
@@ -86,10 +86,10 @@ type Node struct {
 	// ticks counts the calls of Tick. contacts records when each member last responded.
 	ticks    uint64
 	contacts map[uint64]contact
-	// snapshots maps a mirror to the index of the snapshot being sent to it.
+	// snapshots maps a mirror to the index of the snapshot that is being sent to that mirror.
 	snapshots map[uint64]uint64
-	// Leaders of terms below fence are refused. fenceWrite is the number of the write that makes the
-	// fence durable. fenceDurable is the highest fence that is known to be durable.
+	// The fence is a term: this member refuses leaders of lower terms. fenceWrite is the number of the
+	// write that makes the fence durable. fenceDurable is the highest fence that is known to be durable.
 	fence, fenceWrite, fenceDurable uint64
 	// noElectionTimeout stops ticks from starting elections.
 	noElectionTimeout bool
@@ -97,21 +97,23 @@ type Node struct {
 	// when the latest change was proposed or applied.
 	memberChanges    int
 	membersChangedAt uint64
-	// readStates are confirmed read indexes that wait until their index is applied. ReadIndex requests
-	// are numbered: readConfirmed is the highest completed number, and readAsked is the last one requested.
+	// readStates holds the confirmed read indexes whose entries are not applied yet. ReadIndex requests
+	// are numbered. readConfirmed is the number of the newest completed request, and readAsked is the
+	// number of the newest request.
 	readStates               []raft.ReadState
 	readConfirmed, readAsked uint64
 	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
-	// These fields are reused to avoid allocations. Idle uses the first one, and Match uses the other two.
+	// These fields are reused to avoid allocations. The method Idle uses the first field, and the method
+	// Match uses the other two.
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
 }
 
-// New creates a member from its log. The first Advance applies the entries after Config.Applied
-// that are known to be committed. A sole voter also campaigns then, since no other member could
-// lead.
+// New creates a member from its log. The first Advance applies the entries that follow Config.Applied
+// and are known to be committed. If this member is the only voter, it also campaigns in that Advance,
+// since no other member could lead.
 //
 // Errors: ErrConfig, ErrState, or an error from the log.
 func New(config Config) (node *Node, err error) {
@@ -157,11 +159,11 @@ func New(config Config) (node *Node, err error) {
 
 // initialState returns the hard state with which raft starts.
 //   - The stored commit index may be lower than the checkpoint, which covers only
-//     committed entries. It may be higher than the last entry, if the log lost a
+//     committed entries. The commit index may also be higher than the last entry, if the log lost a
 //     tail that was not synced.
-//   - The stored term may be lower than the last entry's term, after a crash between the two
-//     writes. In that case the member has neither responded nor voted in the last entry's term, so
-//     it can safely adopt that term and clear its vote.
+//   - The stored term may be lower than the last entry's term, after a crash between writing the
+//     entry and writing the term. In that case the member has neither responded nor voted in the
+//     last entry's term, so it can safely adopt that term and clear its vote.
 func initialState(stored HardState, applied entry.Position, known *terms) (HardState, error) {
 	floor, last := known.floor(), known.end()
 	if applied.Index < floor.Index || applied.Index > last.Index || applied.Term != known.at(applied.Index) {
@@ -174,7 +176,7 @@ func initialState(stored HardState, applied entry.Position, known *terms) (HardS
 	return stored, nil
 }
 
-// Propose appends payload to the group's log as one entry, and returns its index. It
+// Propose appends the payload to the group's log as one entry, and returns the entry's index. It
 // copies the payload once. The Apply callback gets the entry when it is committed. ConfirmedIndex says
 // when the entry has reached an ack quorum. If this member loses its leadership before then, another
 // entry may get that index.
@@ -211,8 +213,8 @@ func (n *Node) refusal(err error) error {
 	return ErrNotLeader
 }
 
-// Step takes a message from another member. The memory of its entries' payloads belongs
-// to the Node from then on.
+// Step takes a message from another member. From then on, the Node owns the memory of the payloads in
+// the message's entries.
 //
 // Errors: ErrMessage for an invalid message, ErrFailed. A late or obsolete message is not an error.
 func (n *Node) Step(message *raftpb.Message) (err error) {
@@ -242,8 +244,8 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	return err
 }
 
-// Checkpointed records that the log's floor was raised to the given position. Entries below the floor
-// are no longer sent to mirrors.
+// Checkpointed records that the log's floor (the position up to which entries are no longer kept) was
+// raised to the given position. Entries below the floor are no longer sent to mirrors.
 //
 // REQUIRES: the entry at that position was applied.
 func (n *Node) Checkpointed(at entry.Position) {

@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// The test appends entries, discards entries and raises the floor at random. It compares the result
-// with a table of one term per entry. It then rebuilds the runs with readTerms.
+// The test appends entries, discards entries and raises the log's floor at random. It compares the
+// result with a table of one term per entry. It then uses readTerms to rebuild the runs (the ranges
+// of entries with the same term).
 func TestTermsMatchTableModel(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -91,18 +91,18 @@ func TestBytesOfMethodsThatClientsSend(t *testing.T) {
 	}
 }
 
-func TestReservedFieldsAndUnusedBitsOfClientsAreIgnored(t *testing.T) {
+func TestParsingIgnoresReservedFieldsAndUnusedBits(t *testing.T) {
 	var open ConnectionOpen // In AMQP 0-8, reserved-1 was the field "capabilities" and reserved-2 was "insist".
 	if err := open.Parse([]byte("\x01/\x04caps\x01")); err != nil || open.VirtualHost != "/" {
 		t.Errorf("got %+v, %v; want vhost /", open, err)
 	}
-	var declare QueueDeclare // RabbitMQ 3.10.8 accepts these bits (tested)
+	var declare QueueDeclare // A test with RabbitMQ 3.10.8 showed that it accepts the unused bits below.
 	if err := declare.Parse([]byte("\x00\x09\x01q\xe2\x00\x00\x00\x00")); err != nil || !declare.Durable || declare.NoWait {
 		t.Errorf("got %+v, %v; want Durable without NoWait", declare, err)
 	}
 }
 
-func TestUnknownMethodsAndBadArgumentsNameTheMethod(t *testing.T) {
+func TestErrorsIdentifyUnknownOrMalformedMethods(t *testing.T) {
 	for _, c := range []struct {
 		payload       string
 		code          uint16

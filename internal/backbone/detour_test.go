@@ -11,20 +11,20 @@ import (
 func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 	type step struct {
 		ms   int
-		via  uint8 // the hello's relay, or noHello if no hello arrives
+		via  uint8 // the broker that relayed the hello, or noHello if no hello arrives
 		both bool  // the hello says that the peer hears this broker directly
 		want uint8
 	}
 	const noHello = noDetour + 1
 	for name, steps := range map[string][]step{
-		"a start without hellos":     {{500, noHello, false, noDetour}, {1900, 2, false, noDetour}},
-		"the direct route works":     {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
-		"cut, without a relay":       {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
-		"cut, with a relay":          {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
-		"the peer was paused":        {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
-		"cut in one direction":       {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
-		"the first relay is lost":    {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
-		"the route recovers briefly": {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
+		"no direct hello arrives at the start":   {{500, noHello, false, noDetour}, {1900, 2, false, noDetour}},
+		"the direct route works":                 {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
+		"the route is cut and there is no relay": {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
+		"the route is cut and there is a relay":  {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
+		"the peer was paused":                    {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
+		"the route is cut in one direction":      {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
+		"the first relay is lost":                {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
+		"the route recovers briefly":             {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
 		"the route stays recovered": {
 			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2690, 3, true, 3}, {2750, noDetour, true, 3}, {2980, 3, true, 3}, {3000, noDetour, true, 3}, {3250, 3, true, 3},
 			{3290, noDetour, true, 3}, {3501, noDetour, true, noDetour},
@@ -115,7 +115,7 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 
 // awaitArrival waits until the receiver has the given total of messages. On a busy machine the path
 // may change again, and some messages may be lost. The sender r then sees LinkBroken and sends
-// replacements. "broken" is the number of LinkBroken calls before the messages were sent.
+// replacements. The last argument is the number of LinkBroken calls before the messages were sent.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name
@@ -145,7 +145,7 @@ func (r *recorder) awaitPath(t testing.TB, to string, detour bool) {
 	defer ticker.Stop()
 	for r.b.Detour(to) != "" != detour {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: uses a detour to %s = %t, want %t", r.b.config.Name, to, !detour, detour)
+			t.Fatalf("broker %s uses a detour to %s: got %t, want %t", r.b.config.Name, to, !detour, detour)
 		}
 		<-ticker.C
 	}
@@ -158,7 +158,7 @@ func TestLateHellosOnABusyMachineCauseNoDetour(t *testing.T) {
 	for since := time.Duration(0); since <= busyProvedAfter; since += helloEvery {
 		w.hello(paused.Add(since), 3, false)
 		if got, want := w.choose(paused.Add(since)) == 3, since == busyProvedAfter; got != want {
-			t.Fatalf("%v after a pause: uses the detour = %v, want %v", since, got, want)
+			t.Fatalf("%v after a pause, the path uses the detour: got %v, want %v", since, got, want)
 		}
 	}
 }

@@ -38,14 +38,15 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 	}
 }
 
-// Awaits reports whether a broker waits and retries when listening on address fails with err.
+// Awaits reports whether a broker waits and retries after it has failed with err to listen on the
+// given address.
 func Awaits(address string, err error) bool {
 	host, _, _ := net.SplitHostPort(address)
 	var unresolved *net.DNSError
 	return host != "" && net.ParseIP(host) == nil && (errors.As(err, &unresolved) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// tryListening returns an error if it can't listen on address.
+// tryListening returns an error if it can't listen on the given address.
 func tryListening(address string) error {
 	l, err := net.Listen("tcp", address)
 	if err == nil {

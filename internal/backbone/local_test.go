@@ -49,7 +49,7 @@ func TestLocalClientReconnects(t *testing.T) {
 }
 
 // TestLocalClientRead parses lines of the client protocol. The payloads are not valid frames, so
-// the number of malformed frames shows how many arrived.
+// the number of malformed frames shows how many payloads arrived.
 func TestLocalClientRead(t *testing.T) {
 	for _, row := range []struct {
 		says   string
@@ -136,8 +136,8 @@ func TestLocalClientBatchesWritesInOrder(t *testing.T) {
 	}
 }
 
-// Subscriptions are active before the server's PONG. A payload that arrives in between may look
-// like a protocol line.
+// Subscriptions are active before the server sends its PONG. So a message may arrive before the PONG,
+// and its payload may look like a protocol line.
 func TestHandshakeSkipsMessagePayloads(t *testing.T) {
 	ours, theirs := net.Pipe()
 	defer ours.Close()

@@ -23,7 +23,7 @@ type Content struct {
 	RoutingKey []byte
 	Properties []byte
 	Body       []byte
-	// BCC holds the routing keys of the publisher's BCC header. They are used if the message is
+	// BCC holds the routing keys of the publisher's BCC header. The keys are used if the message is
 	// dead-lettered, and must never be shown to a client.
 	BCC Keys
 }

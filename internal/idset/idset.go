@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// maxBlock limits how many ranges an out-of-order change must shift.
+// maxBlock limits how many ranges must be shifted when an id is added or removed out of order.
 const maxBlock = 128
 
 // Set is a set of ids of one queue's messages, stored as ranges in a list of blocks. The zero value is
@@ -68,8 +68,9 @@ func (s *Set) Add(id entry.MessageID) {
 	}
 }
 
-// insert adds an id out of order, to the block that covers id-1. The resulting ranges are then
-// independent of the block boundaries. That matters because checkpoints contain the ranges.
+// insert adds an id out of order, to the block that covers id-1. With this choice of block, the
+// resulting ranges don't depend on the block boundaries. That matters because checkpoints contain
+// the ranges.
 func (s *Set) insert(id entry.MessageID) {
 	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with id.
 		s.block(s.smallBlock(max(id, 1) - 1)).add(id)
@@ -132,13 +133,14 @@ func (s *Set) block(i int) *block {
 	return &s.last
 }
 
-// search returns the index of the first block that ends at or after id, or of the last block.
+// search returns the index of the first block that ends at or after id. If there is no such block, it
+// returns the index of the last block.
 func (s *Set) search(id entry.MessageID) int {
 	return sort.Search(len(s.earlier), func(i int) bool { return s.earlier[i].end() >= id })
 }
 
-// smallBlock is like search, but first splits the block that it finds in halves until that block has
-// at most maxBlock ranges.
+// smallBlock is like search, but ensures that the block found has at most maxBlock ranges. It splits
+// a larger block in halves as often as necessary.
 func (s *Set) smallBlock(id entry.MessageID) int {
 	for {
 		i := s.search(id)

@@ -73,7 +73,7 @@ func checkGoWording(fileset *token.FileSet, file *ast.File) (found []finding) {
 	return found
 }
 
-// stringValue returns the value of a string literal, or of a sum of string literals.
+// stringValue returns the value of a string literal, or of a concatenation of string literals.
 func stringValue(node ast.Node) (text string, ok bool) {
 	switch node := node.(type) {
 	case *ast.BasicLit:

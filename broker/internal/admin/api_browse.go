@@ -86,7 +86,7 @@ func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
 }
 
 // payloadView encodes a body as text if it is UTF-8, else as base64. The body may be truncated. The
-// second argument is its full length.
+// second argument is the body's full length.
 func payloadView(body []byte, size int) (payload, encoding string) {
 	text := body
 	if len(body) < size { // The truncation may have split a character.

@@ -23,9 +23,9 @@ const changeTime = 5 * time.Second
 // maxRequest limits a request's body, in bytes. maxPublication is the limit for a publish.
 const maxRequest, maxPublication = 64 << 10, 1 << 20
 
-// decode parses the request's body as a JSON object. The body may be empty, and may be in any of
-// the text editors' encodings that package savedtext reads. On failure decode writes the error
-// response and returns false.
+// decode parses the request's body as a JSON object. The body may be empty, and may have any text
+// encoding that package savedtext reads. On failure, decode writes the error response and returns
+// false.
 func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	return decodeUpTo(w, r, maxRequest, into)
 }

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Any client can send proxy headers. The broker therefore uses them only to take rights away, and
-// never takes the client's address from them. If it did, an attacker could claim a new address for
-// each guessed password.
+// Any client can send proxy headers. The broker therefore uses them only to restrict a client's
+// rights, and never takes the client's address from them. If it did, an attacker could claim a new
+// address for each guessed password.
 
 // remoteAddr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
 //
@@ -26,7 +26,8 @@ func remoteAddr(r *http.Request) net.Addr {
 	return net.TCPAddrFromAddrPort(ap)
 }
 
-// namesLoopback reports whether host, with an optional port, means loopback regardless of DNS.
+// namesLoopback reports whether the host is a loopback address or "localhost", so that its meaning
+// does not depend on DNS. The host may include a port.
 func namesLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host) // Proxies write IPv6 addresses without brackets.
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// right is an access level. Each resource requires a right, and a user's tags grant rights.
+// right is an access level. Each resource requires such a level, and a user's tags grant the levels.
 type right int
 
 const (

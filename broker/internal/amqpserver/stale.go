@@ -12,9 +12,9 @@ import (
 //  1. Before each write to the socket the writer reads the epoch. If the epoch has changed, the
 //     deliveries in the buffer are taken out again (removeStale).
 //  2. For each delivery of an earlier epoch the writer asks the group's gateway which channel owns
-//     the message (stillOwned). If the answer is Owned, the delivery is written, and if it is
-//     Reassigned, the delivery is skipped. If it is Unknown, the delivery is held back, as are
-//     later deliveries to that consumer. Other frames are sent.
+//     the message (stillOwned). If the answer is Owned, the delivery is written. If the answer is
+//     Reassigned, the delivery is skipped. If the answer is Unknown, the delivery and all later
+//     deliveries to that consumer are held back. Other frames are still sent.
 //  3. When the leader has answered the gateway, Server.RecheckStale wakes the writers, and
 //     they recheck the held-back deliveries (writeStale).
 //
@@ -60,8 +60,8 @@ func (w *writer) skipReassigned(d *delivery) {
 	}
 }
 
-// encodeCancelOk appends the answer to basic.cancel, or holds it back behind the
-// consumer's deliveries.
+// encodeCancelOk appends the answer to basic.cancel. If deliveries to that consumer are held back, it
+// holds the answer back behind them.
 func (w *writer) encodeCancelOk(d *delivery) {
 	if d.to.stale > 0 {
 		w.holdBack(d)
@@ -126,7 +126,7 @@ func (w *writer) removeStale() {
 }
 
 // skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). For a
-// basic.get it appends get-empty to the buffer "kept". That frame fits because it is shorter than
+// basic.get it appends get-empty to the given buffer. That frame fits because it is shorter than
 // the delivery that it replaces.
 func (w *writer) skipAcked(kept []byte, to *consumer) []byte {
 	if to.get {

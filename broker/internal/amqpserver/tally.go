@@ -7,8 +7,9 @@ import (
 )
 
 // Each goroutine counts the messages that it handles in a private tally. It adds the tally to the
-// shared counters (flushLocked) when it holds the outbox's mutex anyway: the reader when it submits, the
-// writer when it takes the next batch. So counting needs no lock or atomic operation per message.
+// shared counters (flushLocked) when it holds the outbox's mutex anyway. The reader does so when it
+// submits, and the writer when it takes the next batch. So counting needs no lock or atomic
+// operation per message.
 // The shared counters are:
 //
 //	channel.counts          the counts of one channel
@@ -18,7 +19,7 @@ import (
 //	Server.exchanges        the counts of each exchange
 //
 // The outbox's mutex guards the first three. Server.exchanges has atomic counters, which all
-// connections share. They are updated once per batch.
+// connections share. These atomic counters are updated once per batch.
 
 // maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
 const maxTallied = 16
@@ -40,7 +41,7 @@ type tallied struct {
 // outbox's mutex is not held.
 func (t *tally) of(ch *channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
-// published counts a publish on route r. size is the size of its body in bytes.
+// published counts a publish on route r. The last argument is the size of the body in bytes.
 func (t *tally) published(ch *channel, r *route, size uint64) {
 	e := t.entry(ch, r.counts)
 	e.Publish++
@@ -65,7 +66,8 @@ func (t *tally) entry(ch *channel, exchange *exchangeCounts) *tallied {
 	return &t.entries[len(t.entries)-1]
 }
 
-// flushLocked adds the tally to the shared counters and empties it. REQUIRES: the outbox's mutex is held.
+// flushLocked adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's
+// mutex is held.
 func (t *tally) flushLocked() {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		t.entries[0].channel.conn.published.Add(&t.sizes)
@@ -97,7 +99,7 @@ func (t *tally) flush(c *connection) {
 	}
 }
 
-// sizeClass returns the index in figures.Published.Sizes for a body of size bytes.
+// sizeClass returns the index in figures.Published.Sizes for a body of the given size in bytes.
 func sizeClass(size uint64) int {
 	for i, most := range figures.MessageSizes {
 		if size <= uint64(most) {

@@ -35,8 +35,8 @@ const (
 )
 
 // Backlog returns the current messages of a group's selected queues, including all messages that
-// were confirmed before the call. It reads the local copy of the group if that copy has caught up,
-// and another broker's copy if not. The group keeps running meanwhile.
+// were confirmed before the call. It reads the local copy of the group if that copy has caught up.
+// If not, it reads another broker's copy. The group keeps running meanwhile.
 func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection) (Backlog, error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
@@ -106,7 +106,7 @@ func (b *localBacklog) Next() ([]byte, error) {
 	return b.encoded, nil
 }
 
-// take reads the next message, and records every queue that holds it.
+// take reads the next message, and records every queue that holds this message.
 func (b *localBacklog) take() error {
 	ref := b.next.Ref
 	if b.index != ref.Index {

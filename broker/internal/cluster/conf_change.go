@@ -20,9 +20,9 @@ const (
 	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
 	// dropped the proposal.
 	proposalTimeout = time.Second
-	// lostSuffix is appended to the name under which this broker's initial raft id is listed, after the
-	// broker has lost its data and taken a replacement id. Raft still counts the initial id as a voter,
-	// but that id will never vote again.
+	// lostSuffix is used after this broker has lost its data and taken a replacement id. The broker's
+	// initial raft id is then listed under the broker's name plus this suffix. Raft still counts the
+	// initial id as a voter, but that id will never vote again.
 	lostSuffix = " (lost)"
 )
 
@@ -88,7 +88,7 @@ func (e *election) proposeChange(now time.Time) {
 	}
 	if layout := e.cluster.Layout; layout.drains(layout.self) {
 		wanted := layout.wantedIDs(e.group)
-		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // A draining broker would hand leadership back.
+		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // Skip draining brokers, because they would hand leadership back.
 		if len(wanted) > 0 {
 			e.transferLeadership(now, wanted)
 		}
@@ -116,10 +116,10 @@ func (e *election) proposeChange(now time.Time) {
 //
 //  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
 //  2. An id that is missing is added as a learner.
-//  3. A learner becomes a voter once it has the entry that added it, and lacks at most
+//  3. A learner becomes a voter once it has the entry that added it to the group, and lacks at most
 //     maxLearnerLag entries.
 //  4. A member that loses its copy is removed, once its successors can vote and a majority is
-//     reachable without it. If that member is the leader, it transfers leadership first.
+//     reachable without that member. If that member is the leader, it transfers leadership first.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
@@ -265,7 +265,7 @@ func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
 	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.cluster.Layout.self }))
 }
 
-// idOf returns a broker's raft id in m, or 0 if it is not a member.
+// idOf returns a broker's raft id in m, or 0 if the broker is not a member.
 func (e *election) idOf(name string, m replicate.Members) uint64 {
 	for _, id := range slices.Concat(m.Voters, m.Learners) {
 		if e.cluster.Layout.Name(id) == name && !e.cluster.Layout.wasRemoved(id) {
@@ -280,8 +280,8 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 //
 // A broker that regains a copy replays old log entries, from a time when it was a voter. Until the
 // broker has applied those entries, it stays a learner, and takes the voters from the topology
-// instead of the log. If the broker used the old voters, it would not find the leader among them.
-// It would then start an election and refuse the rest of the log.
+// instead of the log. If the broker used the voters from the old entries, it would not find the
+// leader among them. It would then start an election and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.cluster.Layout
 	if e.node.ReplaysPromised() {
@@ -304,7 +304,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	})
 	for _, id := range m.Voters {
 		name := layout.Name(id)
-		if name == "" || layout.wasRemoved(id) { // Removed, or not yet in the topology: count it as an unreachable voter.
+		if name == "" || layout.wasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
 			name = fmt.Sprintf("%x", id)
 		}
 		if byName[name] != 0 {

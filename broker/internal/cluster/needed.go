@@ -7,8 +7,8 @@ import (
 )
 
 // Needed returns the raft ids of the members that must keep running so that this group stays
-// available. This broker leads the group. Draining brokers don't count as up to date, because an
-// operator may stop them at any moment. Needed is called on the group's loop.
+// available. Draining brokers don't count as up to date, because an operator may stop them at any
+// moment. Needed is called on the group's loop, while this broker leads the group.
 func (e *election) Needed() []uint64 {
 	last, layout := e.node.Status().Last.Index, e.cluster.Layout
 	upToDate := []uint64{layout.id}

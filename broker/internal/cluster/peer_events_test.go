@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// A paused virtual machine sees no time pass. It only finds that all peers have disconnected.
+// A broker in a virtual machine that was paused sees no time pass. It only finds that all peers have
+// disconnected.
 func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 	for name, c := range map[string]struct {
 		between time.Duration

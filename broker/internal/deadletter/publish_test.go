@@ -21,8 +21,9 @@ func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Me
 	return nil, nil
 }
 
-// Regression: dead letters timed out after waiting --publish-timeout for a leader, and the rejected
-// messages were stuck. If the source group had lost its leader too, they were dead-lettered twice.
+// Regression: dead letters timed out after they had waited for a leader for --publish-timeout, and
+// the rejected messages were stuck. If the source group had lost its leader too, the messages were
+// dead-lettered twice.
 func TestDeadLettersNeverTimeOut(t *testing.T) {
 	now := time.Now()
 	gateways := make(map[entry.GroupID]*gateway.Client)
@@ -45,7 +46,7 @@ func TestDeadLettersNeverTimeOut(t *testing.T) {
 		now = now.Add(2 * time.Minute)
 		w.Tick()
 		if n, _ := w.Pending(); done || n != 1 {
-			t.Fatalf("the gateway to group %d gave up: done is %v with %d submissions pending, want false and 1", w.Group, done, n)
+			t.Fatalf("the gateway to group %d gave up: job finished = %v, and %d submissions are pending; want false and 1", w.Group, done, n)
 		}
 		w.SetLeader("b2", 3)
 		FromLeader(w, gateway.NewHelloReply(1))
@@ -56,7 +57,8 @@ func TestDeadLettersNeverTimeOut(t *testing.T) {
 	}
 }
 
-// A relocating queue leaves its former group only when no dead letter is in flight to that group.
+// A queue that is being relocated leaves its former group only when no dead letter is in flight to
+// that group.
 func TestAwaitRoutedWaitsOnlyForEarlierDeadLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := New(Config{})

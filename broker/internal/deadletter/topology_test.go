@@ -27,7 +27,7 @@ func TestNothingIsDeadLetteredBeforeTheTopologyIsReady(t *testing.T) {
 
 // Regression: a group's leader lost contact with the topology's leader. The group's leader then
 // dropped dead letters whose target queue was declared after the loss of contact. If the source
-// queue was declared after it, the rejected messages were stuck.
+// queue was also declared after that loss, the rejected messages were stuck.
 func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 	for name, knows := range map[string]bool{"no route": true, "no queue": false} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 			first, second := u.reject(q), u.reject(q)
 			refreshes <- raftgroup.ErrPublishTimeout
 			u.expect(1, q, 0, 2)
-			refreshes <- nil // One refresh serves both jobs.
+			refreshes <- nil // One refresh serves both rejected messages.
 			<-first
 			<-second
 			u.expect(1, q, 0, 0)
@@ -173,7 +173,7 @@ func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 	deadletter.FromLeader(leaderless, gateway.NewHelloReply(1))
 	for i, done := range waiting {
 		if body := <-sent; body != byte(i) {
-			t.Fatalf("dead letter %d has the body %d, want them in order", i, body)
+			t.Fatalf("dead letter %d has the body %d, want the dead letters in order", i, body)
 		}
 		deadletter.FromLeader(leaderless, gateway.NewResults(gateway.Result{Seq: uint64(i + 1), Index: 9}))
 		<-done

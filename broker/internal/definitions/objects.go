@@ -25,7 +25,7 @@ func reason(refusal *amqp.Error) string {
 }
 
 // checkNew returns why a queue or exchange can't be created, or "". The first argument is the result
-// of an earlier check; if it is not nil, its reason is returned.
+// of an earlier check. If that result is not nil, checkNew returns its reason.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
 		return reason(refusal)
@@ -72,7 +72,8 @@ func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
 	return nil
 }
 
-// skipIfDifferent counts an existing object as kept, or skips its definition if the two differ.
+// skipIfDifferent counts an existing object as kept if it matches its definition. If the two differ,
+// it skips the definition.
 func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
 	if difference == nil {
 		p.kept++

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// rules are limits, parameters and topic permissions.
+// rules holds the limits, parameters and topic permissions of an import.
 type rules struct {
 	limits     []Limits
 	lifted     []Limits // limits suspended during the import
@@ -16,7 +16,7 @@ type rules struct {
 	topics     []topology.TopicPermission
 }
 
-// sets reports whether the definitions set the given limit.
+// sets reports whether the imported file sets the given limit.
 func (r *rules) sets(of topology.LimitOf, limit string) bool {
 	return slices.ContainsFunc(r.limits, func(l Limits) bool {
 		_, named := l.Most[limit]
@@ -24,8 +24,8 @@ func (r *rules) sets(of topology.LimitOf, limit string) bool {
 	})
 }
 
-// lift suspends a vhost's queue limit during the import. The limit is restored afterwards, unless
-// the definitions set it.
+// lift suspends a vhost's queue limit during the import. The old limit is restored afterwards, unless
+// the imported file sets that limit.
 func (r *rules) lift(of topology.LimitOf, now topology.Limits) {
 	r.lifted = append(r.lifted, Limits{of, map[string]*int64{topology.MaxQueues: nil}})
 	if !r.sets(of, topology.MaxQueues) {
@@ -77,7 +77,7 @@ func (p *plan) planRules(d *File) error {
 		if p.keep(parameters[one.Key()].Value == one.Value) {
 			return ""
 		}
-		parameters[one.Key()] = one // The last duplicate wins.
+		parameters[one.Key()] = one // If the file has the same parameter twice, the last one wins.
 		if one.Component != "" {
 			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run", at, one.Component))
 		}

@@ -13,11 +13,11 @@ import (
 // If that quorum is below the majority, an election must compare the log positions of more than a
 // majority of the copies (see package elect).
 type smallestQuorums struct {
-	// counts holds the number of queues by group and ack quorum. The topology's loop owns it.
+	// counts holds the number of queues by group and ack quorum. The topology's loop owns this map.
 	counts map[entry.GroupID]map[int]int
-	// smallest is rebuilt whenever counts changes. Any goroutine may read it.
+	// smallest is rebuilt whenever the map above changes. Any goroutine may read this field.
 	smallest atomic.Pointer[map[entry.GroupID]int]
-	// known is set once the local topology is up to date.
+	// This flag is set once the local topology is up to date.
 	known atomic.Bool
 }
 
@@ -68,9 +68,9 @@ func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
 func (u *smallestQuorums) of(g entry.GroupID) int { return (*u.smallest.Load())[g] }
 
 // SmallestQuorum returns the smallest numeric ack quorum above 1 in use in a group, or 0 if there
-// is none. The result may be a majority or more, which does not affect elections. Until the local
-// topology has caught up, as after a restart of all brokers, it returns the worst case, 2. It must
-// be cheap, because a group's loop calls it in every round.
+// is none. The result may be a majority or more; such a quorum does not affect elections. Until the
+// local topology has caught up (for example after a restart of all brokers), the result is the worst
+// case, 2. The method must be cheap, because a group's loop calls it in every round.
 func (m *Store) SmallestQuorum(g entry.GroupID) int {
 	switch {
 	case g == entry.Topology:

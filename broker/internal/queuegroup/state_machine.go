@@ -13,8 +13,8 @@ import (
 
 // This file implements raftgroup.StateMachine, which the loop calls.
 
-// AppendBatch begins an entry. It includes the group's own ops, so that updates of high-water marks
-// and reports of unacked messages don't need a separate entry.
+// AppendBatch begins an entry. It adds the group's own ops to the entry, so that updates of
+// high-water marks and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	dst = queue.AppendBatch(dst, g.time())
 	if !g.server.Recovering() {
@@ -150,8 +150,8 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	return due, true
 }
 
-// LoopEnded is called when the loop ends. Consumers are not told; they notice when their connections
-// end.
+// LoopEnded is called when the loop ends. It does not notify consumers; they find out when their
+// connections end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
 	g.cancelDeadLettering()
@@ -175,9 +175,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 	return func() { g.state = state }, nil
 }
 
-// Installed is called when the log has stored the adopted checkpoint. Only then do the checkpoint's
-// entries count as applied. Before that, the log may hold an uncommitted entry at the same index as
-// one of those entries, and a reader would mistake the uncommitted entry for the committed one.
+// Installed is called when the log has stored the checkpoint from Restore. Only then do the
+// checkpoint's entries count as applied. Before that, the log may hold an uncommitted entry at the
+// same index as one of those entries, and a reader would mistake it for the committed entry.
 func (g *Group) Installed() {
 	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
 	g.applied.set(g.state.Applied())

@@ -27,8 +27,8 @@ type Watchdog struct {
 	diskProbe chan struct{} // closed when the last probe, a small write to the disk, has finished
 }
 
-// New returns a watchdog for the log in the given directory. The watchdog calls spawn to run its disk
-// probes in the background.
+// New returns a watchdog for the log in the given directory. The watchdog calls the given function to
+// run its disk probes in the background.
 func New(l *log.Log, directory string, spawn func(func()) bool) *Watchdog {
 	return &Watchdog{log: l, directory: directory, spawn: spawn}
 }

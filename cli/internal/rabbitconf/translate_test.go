@@ -99,7 +99,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 	}
 }
 
-func TestLossesThatWeakenSecurityAreMarked(t *testing.T) {
+func TestOmittedSettingsThatWeakenSecurityAreMarked(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{verified + https + "loopback_users.guest = true\ndefault_pass = guest\ninclude none/*.conf", ""},
 		{"auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\nauth_backends.1 = ldap\nauth_backends.2 = internal", ""},

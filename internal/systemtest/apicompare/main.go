@@ -1,5 +1,5 @@
 // Command apicompare compares two reports of a ginkgo suite. A test that passes on RabbitMQ must
-// pass on MirrorMQ, unless it is listed as an exception. A listed test must fail on MirrorMQ.
+// pass on MirrorMQ, unless it is listed as an exception. An exception must still fail on MirrorMQ.
 package main
 
 import (

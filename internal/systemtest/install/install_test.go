@@ -1,5 +1,5 @@
-// Package install gets the program and the SDK as users do: with the go command, outside of the
-// checkout.
+// Package install tests that the program and the SDK can be installed as users install them: with the
+// go command, outside of the checkout.
 package install
 
 import (
@@ -99,7 +99,8 @@ func repository(t *testing.T, u *user) string {
 }
 
 // proxy builds a module proxy directory from our module's files in Go's module cache. This works
-// because the cache has the same layout as a proxy. It then removes the module from the cache.
+// because the cache has the same layout as a proxy. The function then removes the module from the
+// cache.
 func proxy(t *testing.T, u *user) string {
 	t.Helper()
 	path := t.TempDir()
@@ -142,7 +143,7 @@ func newUser(t *testing.T) *user {
 	return u
 }
 
-// run runs a command in the user's home directory, and returns what it prints.
+// run runs a command in the user's home directory, and returns the command's output.
 func (u *user) run(t *testing.T, command ...string) string {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), command[0], command[1:]...)

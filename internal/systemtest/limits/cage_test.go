@@ -44,8 +44,8 @@ func newCage(t *testing.T, bytes int64) *cage {
 	return &cage{bytes: bytes}
 }
 
-// command returns a command that starts inside the cage. The argument "files" limits the command's
-// open files; with 0, the command inherits this process's limit.
+// command returns a command that starts inside the cage. The first argument limits the number of
+// files that the command may open; with 0, the command inherits this process's limit.
 func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	enter := `exec "$@"`
 	if files > 0 {
@@ -88,7 +88,7 @@ func (c *cage) watch(process *os.Process, ended <-chan struct{}) error {
 	}
 }
 
-// resident returns a value from a process's status file in bytes, or 0 if it is missing.
+// resident returns a value from a process's status file in bytes, or 0 if the value is missing.
 func resident(pid int, key string) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
