@@ -95,7 +95,7 @@ func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-// The cluster's stored members override a broker's flags.
+// The cluster's stored member list overrides a broker's flags.
 func TestStoredMembersOverrideFlags(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
@@ -118,8 +118,8 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-// The broker was opened so that others can join it. Until they do, it has the only copy of the data,
-// so a damaged log can't be restored from another broker.
+// The standalone broker was opened so that others can join it. Until they do, it has the only copy of
+// the data, so a damaged log can't be restored from another broker.
 func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 1, bt.Standalone)

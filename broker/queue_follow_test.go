@@ -110,7 +110,7 @@ func TestATransactionKeepsItsOrder(t *testing.T) {
 
 // A client may take many messages before it acks any. So it must get more deliveries while it still
 // holds messages from the queue's former group.
-func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
+func TestTheActiveConsumerGetsMoreMessagesBeforeItAcks(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, amqp.Table{"x-single-active-consumer": true})
 	consumer := bt.OpenChannelRaw(t, c.address)
@@ -187,7 +187,7 @@ func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "3", "2", "1", "0")
 }
 
-// While a queue is being relocated, counts, a purge and a deletion cover its former and its new group.
+// While a queue is being relocated, counting, purging and deleting cover both its former and its new group.
 func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
@@ -209,7 +209,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 		return err == nil && q.Ready == 3 && q.Unacked == 2
 	})
 	if ok := bt.Call[*amqp.QueuePurgeOk](c.Raw, &amqp.QueuePurge{Queue: "q"}); ok.MessageCount != 3 {
-		t.Errorf("%d messages purged, want 3", ok.MessageCount)
+		t.Errorf("%d messages were purged, want 3", ok.MessageCount)
 	}
 	// The first message stays unacked, which keeps the queue in its former group.
 	reader.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
@@ -221,7 +221,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	c.Send(1, &amqp.QueueDelete{Queue: "q", IfEmpty: true})
 	c.ExpectChannelError(amqp.CodePreconditionFailed, "PRECONDITION_FAILED - queue 'q' in vhost '/' not empty")
 	if ok := bt.Call[*amqp.QueueDeleteOk](bt.OpenChannelRaw(t, c.address), &amqp.QueueDelete{Queue: "q"}); ok.MessageCount != 1 {
-		t.Errorf("%d messages deleted, want 1", ok.MessageCount)
+		t.Errorf("%d messages were deleted, want 1", ok.MessageCount)
 	}
 	for _, g := range c.broker.Groups().All() {
 		bt.Eventually(c.T, fmt.Sprint("all queues to be removed from group ", g.ID()), func() bool {

@@ -168,7 +168,7 @@ func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 		b.Metadata().View(func(s *topology.State) { v = s.AccessVersion() })
 		return v
 	}
-	// sent applies a change through a checkpoint instead of an entry.
+	// This function applies a change through a checkpoint instead of a log entry.
 	sent := func(change []byte) {
 		var checkpoint bytes.Buffer
 		b.Metadata().View(func(s *topology.State) {
@@ -207,7 +207,7 @@ func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 	before := version()
 	sent(topology.AppendPutPermission(nil, topology.Permission{User: "u", Vhost: "/"}))
 	if version() <= before {
-		t.Errorf("access version %d after the checkpoint, want more than %d", version(), before)
+		t.Errorf("the access version is %d after the checkpoint, want more than %d", version(), before)
 	}
 	c.Send(1, &amqp.QueuePurge{Queue: "q"})
 	c.ExpectChannelError(403, "ACCESS_REFUSED - read access to queue 'q' in vhost '/' refused for user 'u'")

@@ -55,8 +55,8 @@ func parseEndpoint(text string) (endpoint, error) {
 	return endpoint{text, net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), uri.Username, uri.Vhost}, nil
 }
 
-// endpoints holds the brokers that a client knows, from Dial's URLs and from the lists that brokers
-// advertise.
+// endpoints holds the brokers that a client knows, from the URLs passed to Dial and from the lists
+// that brokers advertise.
 type endpoints struct {
 	given []endpoint
 

@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// onRabbitMQ makes all tests share one local RabbitMQ. By default each test starts a MirrorMQ.
+// onRabbitMQ makes all tests share one local RabbitMQ. By default each test starts a MirrorMQ broker.
 var onRabbitMQ = flag.Bool("rabbitmq", false, "test against RabbitMQ, where idempotence is not promised")
 
 // rabbit is the URL of the shared RabbitMQ.
@@ -97,7 +97,7 @@ func start(t testing.TB) string {
 // patience is the timeout for an expected event.
 const patience = 30 * time.Second
 
-// deadline returns a context that times out after the duration "patience".
+// deadline returns a context with the tests' standard timeout (the constant patience).
 func deadline(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
@@ -222,7 +222,7 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	}
 }
 
-// awaitConfirmed waits until the channel "all" is closed, which means that every confirmed message
+// awaitConfirmed waits until the given channel is closed, which means that every confirmed message
 // has arrived.
 func awaitConfirmed(t testing.TB, all <-chan struct{}) {
 	t.Helper()

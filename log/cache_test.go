@@ -25,8 +25,8 @@ func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	}
 }
 
-// failures lists the fsyncs of segments that can fail. Each function reports whether a step of the
-// fake disk is that fsync.
+// This map lists the fsyncs of segments that can fail. Each function reports whether a step of the
+// fake disk is the named fsync.
 var failures = map[string]func(step, path string) bool{
 	"an fsync": func(step, path string) bool {
 		return step == "sync" && strings.Contains(path, segmentsName)
@@ -37,8 +37,8 @@ var failures = map[string]func(step, path string) bool{
 	},
 }
 
-// stoppedBy creates a log and stops it by making a step fail. Only the entries [1, last] were
-// acknowledged.
+// stoppedBy creates a log and stops it by making a step fail. The second result is the index of the
+// last entry that was acknowledged.
 func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last uint64) {
 	t.Helper()
 	d = newDisk(t, t.TempDir())
@@ -62,8 +62,8 @@ func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last 
 	return d, last
 }
 
-// After a failed fsync, the next process finds entries in the page cache that are not on the disk.
-// Every entry that this process would report to a leader must be on the disk.
+// After a failed fsync, the page cache holds entries that are not on the disk, and the next process
+// finds them there. Every entry that the new process would report to a leader must be on the disk.
 func TestOpenMakesEntriesDurableAfterAFailedFsync(t *testing.T) {
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
@@ -117,8 +117,8 @@ func TestAFailedOpenAfterAFailedFsyncLosesNothing(t *testing.T) {
 	}
 }
 
-// A front record marks where the log begins, so that older segments can be dropped. They must not
-// be dropped because of a front record that never reached the disk.
+// A front record marks where the log begins, so that older segments can be dropped. If the front
+// record never reached the disk, those segments must not be dropped.
 func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{SlackBytes: 4 * small})
@@ -154,7 +154,7 @@ func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 	}
 	d.hook(nil)
 	if err := l.Close(); !errors.Is(err, errInjected) || fronts == 0 {
-		t.Fatalf("the log stopped with %v after %d front records, want the injected error and at least one", err, fronts)
+		t.Fatalf("the log stopped with %v after %d front records, want the injected error and at least one front record", err, fronts)
 	}
 	l = openOn(t, d, Options{SlackBytes: 4 * small})
 	wantEntry(t, l, 1, 1, 1, 300)
@@ -172,7 +172,7 @@ func TestOpenRewritesTheClosingRecord(t *testing.T) {
 	}
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 1, diskPage-syncedBytes/2-headerSize-2)})
 	if n := tailRecords(l); n != diskPage-syncedBytes/2 {
-		t.Fatalf("the closing record would begin at %d, want it to span two pages", n)
+		t.Fatalf("the closing record would begin at offset %d, want it to span two pages", n)
 	}
 	syncs := 0
 	d.hook(func(step, path string) error {
@@ -232,6 +232,6 @@ func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 	openOn(t, d, Options{})
 	d.hook(nil)
 	if made == 0 {
-		t.Error("no side index was made")
+		t.Error("opening the log wrote no side index, want one")
 	}
 }

@@ -1,6 +1,6 @@
 // Package log is the broker's write-ahead log. All groups share it, so that one fsync commits the
-// pending appends of all of them. It owns the data directory: the segments (in the format of
-// tidwall/wal), their side indexes, the checkpoints, the incarnation and the lock.
+// pending appends of all groups. The package owns the data directory: the segments (in the format of
+// tidwall/wal), their side indexes, the checkpoints, the incarnation (the directory's id) and the lock.
 //
 // The package raftgroup appends and reads entries on behalf of the package replicate, and writes
 // checkpoints. The package "bodies" reads message bodies. The package "snapshot" copies live entries
@@ -11,18 +11,18 @@
 //	entry        a raft entry, identified by (group, index) and not by its place in a segment
 //	floor        the position of a group's checkpoint. Entries up to it are not replayed, and
 //	             the log keeps them only while they are live
-//	live         an entry is live if it is above the floor, or if it is not released because the
-//	             state machine still needs its body
+//	live         an entry is live if it is above the floor, or if the state machine still needs
+//	             its body and so has not released it
 //	sequence     the number of a record, counted over all groups and segments
 //	sealed       a segment is sealed once it is full and is no longer written
 //	group commit one write and one fsync for all pending appends
 //
 // # Life of an entry
 //
-//  1. Append queues the entry. The writer writes all pending appends as one batch, and syncs.
-//     Then Done is called.
-//  2. Release marks the entry's body as no longer needed.
-//  3. Checkpoint raises the floor past the entry. If the entry is released, it is now dead.
+//  1. Log.Append queues the entry. The writer writes all pending appends as one batch, and syncs.
+//     Then it calls the callback Append.Done.
+//  2. Log.Release marks the entry's body as no longer needed.
+//  3. Log.Checkpoint raises the floor past the entry. If the entry is released, it is now dead.
 //  4. Compaction copies the live entries of the oldest segment to the end of the log. It then drops
 //     the segment, and with it the dead entries.
 //
@@ -54,12 +54,12 @@
 //	kind 2 rewritten   an entry that compaction copied; only the entry's place changes.
 //	                   `mirrormq log inspect` prints it as "moved"
 //	kind 3 hard state  raft's term, commit index and vote. The field "index" holds the commit
-//	                   index, and the payload is the vote (8 bytes). The newest record counts
+//	                   index, and the payload is the vote (8 bytes). Only the newest one is valid
 //	kind 4 synced      all earlier records were synced before this record was written
 //	kind 5 front       the field "index" holds the sequence at which the log begins; the
 //	                   segments before that sequence are dropped
-//	kind 6 refill      an entry from another broker, for a future checkpoint; it belongs to
-//	                   the group once the floor has reached it
+//	kind 6 refill      an entry from another broker, for a future checkpoint; the entry belongs
+//	                   to the group once the floor has reached its index
 //
 // The CRC covers everything after itself. It is seeded with a hash of the record's place (the
 // segment's name and the offset), which is not stored. So a record is valid only where it was
@@ -90,12 +90,12 @@
 //	replaced from 8 | replaced before 8 | … | state bytes 8 | crc32c 4
 //
 // The CRC covers everything before it. A checkpoint that does not continue the group's log replaces
-// that log. A record then no longer belongs to the group if its sequence is below "replaced before"
-// and its index is at least "replaced from", unless it is a refill record. The two numbers are
-// stored in the file so that one rename applies both the checkpoint and the replacement. As long as
-// replaced records may be on disk, later checkpoints repeat the pair, and may add other pairs. Zeros
-// mean that nothing is replaced. refill.go explains how the log gets the bodies that such a
-// checkpoint refers to.
+// that log, and the pair of fields "replaced from" and "replaced before" says which records are
+// affected. A record no longer belongs to the group if its sequence is below "replaced before" and its
+// index is at least "replaced from", unless it is a refill record. The two numbers are stored in the
+// file so that one rename applies both the checkpoint and the replacement. As long as replaced records
+// may be on disk, later checkpoints repeat the pair, and may add other pairs. Zeros mean that nothing
+// is replaced. refill.go explains how the log gets the bodies that such a checkpoint refers to.
 //
 // To forget a group, the log writes a checkpoint at index 0 without a state. That checkpoint replaces
 // everything from index 0 on, including refill records and the commit index of hard states. All later
@@ -107,13 +107,13 @@
 // written before anything else. So the meaning of an invalid record depends on where it is:
 //
 //   - In the newest segment, with no "synced" record after it, the record is a torn tail (an
-//     unfinished write). It was never confirmed, so Open cuts it off, together with any valid records
-//     after it. Preallocated bytes look the same (preallocate.go).
-//   - Anywhere else it is damage, because it was durable once.
+//     unfinished write). The record was never confirmed, so Open cuts it off, together with any valid
+//     records after it. Preallocated bytes look like a torn tail too (preallocate.go).
+//   - Anywhere else, an invalid record means damage, because the record was once durable.
 //
 // For damage, Open returns a *DamagedError with the file and offset. It also returns one if
-//   - a segment is missing at the front, in the middle, or at the end (a side index without a
-//     later segment reveals the last case)
+//   - a segment is missing at the front, in the middle, or at the end (only sealed segments have a
+//     side index, so a side index without a later segment reveals the last case)
 //   - an entry is missing between a group's floor and its last entry
 //   - a group's log ends before its commit index
 //   - the incarnation is missing

@@ -14,9 +14,9 @@ import (
 // Entry is one raft entry. The log does not interpret Kind and Payload.
 type Entry = entry.Entry
 
-// HardState is a group's durable raft state. Term and Vote are durable when the append
-// that carries them is done. Commit is advisory: it is written with the next synced
-// append, or by Close, so the log may have an older Commit after a crash.
+// HardState is a group's durable raft state. The term and the vote are durable once the append that
+// carries them is done. The commit index is advisory: it is written with the next synced append, or
+// by Close, so the log may have an older commit index after a crash.
 type HardState = entry.HardState
 
 // Append is a request to the writer: entries of one group, its hard state, or both. The
@@ -26,9 +26,9 @@ type Append struct {
 	Group     entry.GroupID
 	Entries   []Entry
 	HardState *HardState
-	// Done is called on the writer's goroutine, in the order of Append calls. It gets nil once the
-	// append is as durable as Options.Fsync promises, or else the error that has stopped the log.
-	// It must not block or call Append. May be nil.
+	// Done is called on the writer's goroutine, in the order of the calls of Log.Append. Its argument is
+	// nil once the append is as durable as Options.Fsync promises, or else the error that has stopped
+	// the log. The callback must not block or call Log.Append. It may be nil.
 	Done func(error)
 }
 
@@ -65,8 +65,8 @@ type Log struct {
 
 // Stats is a snapshot of a log's statistics.
 type Stats struct {
-	DiskBytes      int64  // records in segment files, and spare files
-	LiveBytes      int64  // records that compaction keeps
+	DiskBytes      int64  // size of the records in segment files, plus the size of the spare files
+	LiveBytes      int64  // size of the records that compaction keeps
 	Segments       int    // segment files
 	Entries        int64  // entries that can be read
 	Appends        uint64 // appends done since Open
@@ -107,30 +107,30 @@ func (f *failure) get() error {
 	}
 }
 
-// Open opens the log in dir, creates it if it does not exist, and locks the directory.
-// The package comment says what it repairs and what it refuses with a *DamagedError.
+// Open opens the log in dir, creates it if it does not exist, and locks the directory. The package
+// comment says which faults Open repairs, and which it refuses with a *DamagedError.
 func Open(dir string, o Options) (*Log, error) { return open(dir, o, osFiles{}) }
 
-// Append hands the request to the writer. The entries and their payloads must not change until Done
+// Append hands the request to the writer. The entries and their payloads must not change until a.Done
 // is called. Append blocks while the pending appends exceed Options.QueueBytes or QueueAppends.
-// After Close, Done is called with ErrClosed before Append returns.
+// If the log is closed, Append calls a.Done with ErrClosed before it returns.
 func (l *Log) Append(a Append) {
 	if !l.queue.push(a, false) && a.Done != nil {
 		a.Done(ErrClosed)
 	}
 }
 
-// Pending lets the caller detect a hung disk. It returns when the writer's current stall began, the
-// longest stall of the last few seconds (capped at 1 s), and whether the writer has work. If the
-// current stall is only slightly longer than the longest recent stall, the disk is slow, not hung.
-// Only queued appends count as work, not calls that are blocked in Append. Pending never waits for
-// I/O.
+// Pending lets the caller detect a hung disk. A stall is a time in which the writer has work but makes
+// no progress. Pending returns when the current stall began, the longest stall of the last few seconds
+// (capped at 1 s), and whether the writer has work. If the current stall is only slightly longer than
+// the longest recent stall, the disk is slow, not hung. Only queued appends count as work, not calls
+// that are blocked in Append. Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
-// Bounds returns the positions of the group's first and last entry above its floor (see Floor): the
-// range that is replayed after a restart. If there is no such entry, the second result is the floor,
-// and first.Index is last.Index+1. ok is false for a group that the log does not know. Entries are
-// included as soon as they are written.
+// Bounds returns the positions of the group's first and last entry above its floor (see Log.Floor).
+// This range is replayed after a restart. If there is no such entry, the second result is the floor,
+// and the first result has the next index. The third result is false for a group that the log does
+// not know. Entries are included as soon as they are written.
 func (l *Log) Bounds(id entry.GroupID) (first, last entry.Position, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -201,9 +201,9 @@ func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 
 // ReleaseExcept releases every entry at or below the floor for which the given function returns
 // false. It calls that function without a lock, in no particular order. ReleaseExcept is called after
-// a restart and its replay, and after a Checkpoint that replaced the log. It leaves entries above
-// the floor alone: only Release releases those, even during the replay. The cost is O(entries below
-// the floor).
+// the replay that follows a restart, and after a checkpoint that replaced the log. It leaves entries
+// above the floor alone: only Log.Release releases those, even during the replay. The cost is
+// O(entries below the floor).
 func (l *Log) ReleaseExcept(id entry.GroupID, live func(index uint64) bool) {
 	l.mu.RLock()
 	var chunks []uint64

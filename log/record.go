@@ -17,7 +17,7 @@ const (
 	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
 	kindHardState kind = 3 // raft's hard state; the term and commit index are in the header, and the vote is the 8-byte payload
 	kindSynced    kind = 4 // states that all earlier records were synced before this one was written
-	kindFront     kind = 5 // the index field holds a sequence number; all segments before that number are dropped
+	kindFront     kind = 5 // marks where the log begins: the index field holds a sequence number, and all segments before it are dropped
 	kindRefill    kind = 6 // an entry for a future checkpoint; it joins the group once a checkpoint covers its index
 )
 
@@ -94,7 +94,7 @@ func placeSeed(segment uint64, offset int64) uint32 {
 	return uint32(x ^ x>>31)
 }
 
-// appendHeader appends r's header with a zero checksum, which seal replaces.
+// appendHeader appends r's header with a zero checksum. The function seal fills in the checksum later.
 func appendHeader(dst []byte, r record) []byte {
 	dst = append(dst, 0, 0, 0, 0, byte(r.kind)|r.entryKind<<entryKindShift)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(r.group))

@@ -8,11 +8,12 @@ import (
 
 // The log reserves disk space in two files beside the segments, for use when the disk is full. Each
 // file is as large as a segment and is removed when its space is needed:
-//   - The file startReserve is removed by the next Open, which rewrites the newest segment (tail.go).
+//   - The file startReserve is removed when the log is next opened, which rewrites the newest segment
+//     (tail.go).
 //   - The file releaseReserve is removed as soon as the disk is full. This makes room for the writes
 //     that free space: acks, and the checkpoints that let compaction drop segments.
 //
-// Both files are named like spare files (spares.go), so that every Open removes them.
+// Both files are named like spare files (spares.go), so they are removed whenever the log is opened.
 
 const (
 	startReserve   = sparePrefix + "start"
@@ -28,7 +29,7 @@ func (l *Log) KeepReserve(free int64) {
 	size, has := int64(l.options.SegmentBytes), &l.reserves
 	var err error
 	switch {
-	case has.release && free < size/8: // If the space were freed sooner, whatever fills the disk would take it.
+	case has.release && free < size/8: // If the reserve were freed sooner, the program that is filling the disk would take the space.
 		has.release = false
 		l.options.Logger.Warn("the disk is full: the log frees the space that it reserved for acks", "bytes", size)
 		err = l.files.remove(filepath.Join(l.mu.dir, releaseReserve))

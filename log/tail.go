@@ -10,29 +10,29 @@ import (
 
 // After a crash or a failed fsync, the newest segment may have records that are in the page cache
 // but not on the disk. Retrying a failed fsync reports success and writes nothing, since the kernel
-// regards the failed pages as written. So before anything relies on these records, Open writes them
-// to a new file, syncs it, and renames it to the segment's name.
+// regards the failed pages as written. So before anything relies on these records, the function Open
+// writes them to a new file, syncs that file, and gives it the segment's name.
 //
 // Two cheaper ways do not work:
-//   - Syncing, and then reading the records back from the disk. Below the file system there may be
-//     another cache, such as the cache of a virtual machine's host, that also holds pages that it
-//     failed to write.
+//   - Syncing, and then reading the records back from the disk. There may be another cache below the
+//     file system, such as the cache of a virtual machine's host. That cache also keeps the pages
+//     that it failed to write.
 //   - Writing the same bytes to the same place. ext4 (Linux 6.18) syncs them successfully. But if
-//     blocks were newly allocated when the first fsync failed, ext4 leaves them marked as never
-//     written. After the next boot they read as zeros.
+//     blocks were newly allocated when the first fsync failed, ext4 leaves those blocks marked as
+//     never written. After the next boot they read as zeros.
 //
 // Older segments need no rewriting. Each was synced before the next segment began. If that fsync had
 // failed, no next segment would exist.
 
-// rewrittenName is the new file's name until it is renamed. If a crash leaves it
-// behind, it is removed like a spare file.
+// rewrittenName is the new file's name until the file is renamed. If a crash leaves the file
+// behind, it is removed together with the spare files (spares.go).
 const rewrittenName = sparePrefix + "renewed"
 
 // syncedBytes is the size of a record of kindSynced (a "synced record"), with its length prefix.
 const syncedBytes = headerSize + 1
 
-// loadTail loads the newest segment, and cuts off a torn tail. Afterwards the whole segment is
-// durable.
+// loadTail loads the newest segment, and cuts off a partly written record at its end. Afterwards the
+// whole segment is durable.
 func (r *recovery) loadTail(s *segment) error {
 	mark, err := closingRecord(s)
 	if err == nil && mark == nil && !r.tailRewritten {
@@ -98,7 +98,7 @@ func closingRecord(s *segment) ([]byte, error) {
 }
 
 // rewriteClosingRecord writes the closing record again, since the fsync of that record may have
-// failed. It first cuts the record off the file, so that the file system forgets the state of those
+// failed. The record is first cut off the file, so that the file system forgets the state of those
 // bytes.
 func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 	at := s.size - int64(len(mark))

@@ -49,7 +49,7 @@ func (q *modelQueue) subtractUnacked(ranges []entry.Range, settled bool) {
 	}
 }
 
-// refuses reports whether a queue is too full for a message of that size.
+// refuses reports whether a queue is too full for a message of the given size.
 func (q *modelQueue) refuses(size int) bool {
 	if !q.settings.Refuses() {
 		return false
@@ -141,7 +141,7 @@ func (w *dispatchModel) reportUnacked(t *rapid.T) {
 	for len(w.proposed) > 0 {
 		w.commit()
 	}
-	w.propose(w.d.AppendUnackedReports(nil)) // Dropped messages were settled by the first report.
+	w.propose(w.d.AppendUnackedReports(nil)) // Report again: dropped messages were settled with the first report.
 	for len(w.proposed) > 0 {
 		w.commit()
 	}

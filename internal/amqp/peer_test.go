@@ -11,7 +11,7 @@ type peer struct {
 	reader     *Reader
 	frameMax   uint32
 	properties Table
-	heard      chan Method  // the client's methods, except opens and closes
+	heard      chan Method  // the client's methods, except those that open or close a connection or channel
 	published  chan content // the client's publishes
 
 	tags uint64

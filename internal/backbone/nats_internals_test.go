@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// routeTo is a route connection that a test makes, without a server behind it.
+// routeTo is a NATS route (a connection between servers) that the test opens in place of a real server.
 type routeTo struct {
 	t testing.TB
 	net.Conn
@@ -71,7 +71,8 @@ func (r *routeTo) connect(b *Backbone, id string) {
 	r.await("PONG")
 }
 
-// register asks the other end to register the connection as a route of one class to server id.
+// register asks the broker's server to register the connection as a route of the given class, to the
+// server with the given id.
 func (r *routeTo) register(b *Backbone, id string, class Class) {
 	r.t.Helper()
 	r.send("INFO", server.Info{
@@ -80,7 +81,7 @@ func (r *routeTo) register(b *Backbone, id string, class Class) {
 }
 
 // stoppingLogger blocks a server goroutine when that goroutine logs a chosen line about a connection.
-// The map "stops" is keyed by the connection's address and the line's text.
+// The keys of its map consist of the connection's address and the line's text.
 type stoppingLogger struct {
 	*serverLogger
 	mu    sync.Mutex
@@ -116,13 +117,13 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 			return
 		}
 	}
-	t.Fatal("the server now drops routes that close before they are registered: watchRoutes no longer needs to restart it")
+	t.Fatal("nats-server now drops routes that close before they are registered, so watchRoutes no longer needs to restart the server")
 }
 
 // closeUnregistered interleaves three goroutines on one processor. The first holds the server's
 // lock and blocks in the logger. The second waits for the lock to register the connection. When the
-// lock is released, the third takes it before the second does, and closes the connection. This can
-// fail, because other goroutines also compete for the lock.
+// lock is released, the third takes it before the second does, and closes the connection. The attempt
+// can fail, because other goroutines also compete for the lock.
 func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -161,8 +162,8 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	b.embedded().SetLoggerV2(l, true, false, false)
 	first.register(b, first.name(), Transfer)
 	<-has[0]
-	// Both goroutines take the lock twice: to read, then to register. The later goroutine reads
-	// first.
+	// The goroutines of the next two registrations each take the lock twice: to read, then to register.
+	// The goroutine that starts later reads first.
 	dead.register(b, id, class)
 	awaitGoroutines("(*Server).ClusterName(", 1)
 	second.register(b, second.name(), Transfer)
@@ -231,7 +232,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 			change(&config)
 			if r, err := openRoute(t.Context(), config, s.ClusterAddr().String()); err == nil {
 				if _, err := r.register(t.Context(), askSubject(config.Cluster)); err != nil || len(log.wake) > 0 {
-					t.Errorf("register returned %v with %d reports, want an open route and no report yet", err, len(log.wake))
+					t.Errorf("register returned %v, and %d matching log lines were signalled; want an open route and no such line yet", err, len(log.wake))
 				}
 				r.Close()
 			}
@@ -240,8 +241,8 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 	}
 }
 
-// A redial closes connections, so a single check must not trigger one. The server itself soon dials a
-// broker that has become reachable again.
+// A redial closes connections, so a single check for forgotten peers must not trigger a redial. The
+// NATS server itself soon dials a broker that has become reachable again.
 func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)

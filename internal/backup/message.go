@@ -19,10 +19,10 @@ type Message struct {
 type Copy struct {
 	Queue      entry.QueueID
 	Deliveries uint32 // how often the message was requeued
-	// Redelivered is true if the message may have been delivered before. Dropped is true if it is
-	// waiting to be dead-lettered.
+	// Redelivered is true if the message may have been delivered before. Copy.Dropped is true if the
+	// message is waiting to be dead-lettered.
 	Redelivered, Dropped bool
-	// Expires is true if the message has a TTL. Left is the remaining time.
+	// Expires is true if the message has a TTL. Copy.Left is then the remaining time.
 	Expires bool
 	Left    time.Duration
 }

@@ -93,8 +93,8 @@ func (c Config) parse(text contents) (*pair, error) {
 	return p, nil
 }
 
-// checkOwn verifies this broker's certificate as the other brokers will, but ignores the
-// certificate's validity period.
+// checkOwn verifies this broker's certificate in the same way as the other brokers will, but ignores
+// the certificate's validity period.
 func (c Config) checkOwn(p *pair) error {
 	leaf := p.leaf()
 	within := time.Now()
@@ -135,8 +135,8 @@ func (p *pair) leaf() *x509.Certificate {
 	return p.certificate.Leaf
 }
 
-// validities returns two validity periods: the certificate's, and that of the authority that expires
-// last. The other authorities are left out, because the CA file may also hold outdated ones.
+// validities returns two validity periods: one for the certificate, and one for the authority that
+// expires last. The other authorities are left out, because the CA file may also hold outdated ones.
 func (p *pair) validities(f Files) []Validity {
 	var list []Validity
 	if leaf := p.leaf(); leaf != nil {

@@ -28,9 +28,9 @@ func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start
-// concurrently. Pass the current value of Restarts. Only the first op with that value takes effect, so
-// a later op can't delete exchanges that clients have declared since. The op needs format level 1.
+// AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start concurrently.
+// Pass the current value of State.Restarts. Only the first op with that value takes effect, so a later
+// op can't delete exchanges that clients have declared in the meantime. The op needs format level 1.
 func AppendForgetTransient(dst []byte, restarts uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opForgetTransient)), restarts)
 }

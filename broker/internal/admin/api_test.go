@@ -63,7 +63,7 @@ func TestErrorResponsesMatchRabbitMQ(t *testing.T) {
 	}
 	w := serve(s, request("POST", "/api/connections/"+url.PathEscape(peer)))
 	if w.Code != 405 || w.Header().Get("Allow") != "DELETE, GET, HEAD, OPTIONS" {
-		t.Errorf("wrong method: %d, Allow %q, want 405 and DELETE, GET, HEAD, OPTIONS", w.Code, w.Header().Get("Allow"))
+		t.Errorf("wrong method: got status %d and Allow %q, want 405 and \"DELETE, GET, HEAD, OPTIONS\"", w.Code, w.Header().Get("Allow"))
 	}
 }
 
@@ -123,7 +123,7 @@ func TestListsArePagedAndFiltered(t *testing.T) {
 	}
 	p := get[pageOf](t, s, "/api/queues?page=3&page_size=10")
 	if p.ItemCount != 5 || p.PageCount != 3 || p.TotalCount != 25 || p.Items[0]["name"] != "q20" {
-		t.Errorf("last page: %+v, want 5 of 25 items from q20, and 3 pages", p)
+		t.Errorf("the last page is %+v, want 5 of 25 items, starting with q20, and 3 pages in total", p)
 	}
 	p = get[pageOf](t, s, "/api/queues/%2f?page=1&name=^q1&use_regex=true")
 	if p.FilteredCount != 10 || p.TotalCount != 25 || p.PageSize != 100 {
@@ -238,7 +238,7 @@ func TestOverviewAndNodes(t *testing.T) {
 		t.Errorf("log: %v, want 1000 bytes and 1 fsync", got)
 	}
 	if got := n["groups"].([]any)[0].(object); got["commit"] != 10.0 || got["role"] != "leader" {
-		t.Errorf("groups: %v, want a leader at commit 10", got)
+		t.Errorf("groups: %v, want a leader with commit index 10", got)
 	}
 	if got := get[object](t, s, "/api/nodes/b1"); got["name"] != "b1" || got["log"] == nil {
 		t.Errorf("node b1: %v, want its name and log", got)
@@ -425,7 +425,7 @@ func TestExchangesAndChannelsAreSampledOnDemand(t *testing.T) {
 			t.Errorf("%s: no objects are sampled after the request, want some", path)
 		}
 		if n := sampled(1); n != 0 {
-			t.Errorf("%s: %d objects are still sampled after askedRounds rounds without a request, want 0", path, n)
+			t.Errorf("%s: %d objects are still sampled after more than askedRounds sampling rounds without a request, want 0", path, n)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A browser attaches its saved credentials to requests from any site's page.
+// A browser attaches its saved credentials to a request, whichever site's page sends that request.
 func TestCrossOriginChangesAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		name, header, value, method string

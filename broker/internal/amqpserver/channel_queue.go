@@ -26,7 +26,7 @@ type channelQueue struct {
 	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
 	rejected        bool // channel.rejections may hold messages of this queue
-	// refused holds rejected messages of a queue without a dead-letter exchange. They are deleted
+	// This list holds the rejected messages of a queue without a dead-letter exchange. They are deleted
 	// like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
@@ -40,8 +40,8 @@ type channelQueueKey struct {
 	get   bool
 }
 
-// channelQueue returns the channel's state for a queue. When the channel first uses b's group, it
-// sends its shared prefetch to that group.
+// channelQueue returns the channel's state for a queue. When the channel first uses b's group, the
+// channel's shared prefetch limit is sent to that group.
 func (ch *channel) channelQueue(q *topology.Queue, b *groupBuffer, get bool) *channelQueue {
 	key := channelQueueKey{q.ID, b.id, get}
 	if s := ch.channelQueues[key]; s != nil {

@@ -16,15 +16,15 @@ type exchangeCounts struct{ in, out atomic.Uint64 }
 
 type exchangeKey struct{ vhost, name string }
 
-// fewExchanges is the number of deleted exchanges whose counts may remain without causing a cleanup.
+// fewExchanges is a margin: the counts of this many deleted exchanges may remain without a cleanup.
 const fewExchanges = 1000
 
 // countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
 // to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
-// It takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
+// A lookup takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
 type countedExchanges struct {
 	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
-	size   atomic.Int64 // number of entries in counts
+	size   atomic.Int64 // number of entries in the map
 	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 

@@ -35,9 +35,9 @@ func IsLoopback(address net.Addr) bool {
 }
 
 // ClientAddresses returns the URLs to send to a client: this broker first, then the reachable
-// brokers, then the rest. Within each rank the order is random, so that a failed broker's clients
-// spread over the other brokers. A remote client gets no loopback addresses, because such an address
-// could lead the client to an unrelated broker on its own machine.
+// brokers, then the rest. Within each of these classes the order is random, so that a failed broker's
+// clients spread over the other brokers. A remote client gets no loopback addresses, because such an
+// address could lead the client to an unrelated broker on the client's own machine.
 func (c *Cluster) ClientAddresses(client net.Addr) []any {
 	if c.Alone() {
 		return nil

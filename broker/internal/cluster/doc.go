@@ -11,12 +11,13 @@
 //
 // # How does a joining broker get its copies?
 //
-//  1. A member adds the broker to the member list as joining ([Join]). The broker gets a copy of the
-//     topology, and becomes active once that copy is a voter ([Layout.Align]).
+//  1. A member adds the broker to the member list in the state "joining" ([Join]). The broker gets a
+//     copy of the topology, and becomes active once that copy is a voter ([Layout.Align]).
 //  2. The topology's leader calls [Rebalance] (rebalance.go), which adds the broker to the placement
 //     of one queue group. The broker sees the new placement and opens an empty copy.
 //  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
-//     it the log. If the start of the log has been deleted, package snapshot sends a checkpoint first.
+//     the log to the broker. If the start of the log has been deleted, package snapshot sends a
+//     checkpoint first.
 //  4. Once the learner has caught up, the leader makes it a voter and removes any member that
 //     loses its copy. The leader then reports the group as rebalanced, and step 2 is repeated for
 //     the next group.
@@ -25,7 +26,7 @@
 //
 // # Who decides which broker leads?
 //
-//  1. A group's placement lists its brokers in order of preference for its leader.
+//  1. A group's placement lists its brokers in order of preference: the first is the preferred leader.
 //  2. The groups' electors (package elect) choose the reachable broker with the most complete log.
 //     The order of preference breaks ties. election.go drives the electors.
 //  3. raft (package replicate) makes the choice safe: a broker leads when a majority votes for it.
@@ -38,8 +39,8 @@
 //     (PeerDown).
 //  2. The electors of the other copies start an election round. Once a majority can't reach the
 //     leader, they compare their log positions.
-//  3. The most complete copy campaigns at once, raft elects it, and it commits an entry of its own
-//     term.
+//  3. The broker with the most complete copy campaigns at once. raft elects that broker, which then
+//     commits an entry of its own term.
 //  4. The brokers' gateways learn of the new leader (reportState, or observeLeader on a broker
 //     without a copy) and resume: they report their clients' unacked deliveries and resend
 //     unconfirmed ops. Package gateway has the details.
@@ -48,16 +49,17 @@
 //
 // # What happens when the link between two brokers is cut?
 //
-// The other brokers still reach both ends. Each end reports that it can't reach the other, and the
-// other brokers relay the report (missed.go). Both ends transfer leadership of their groups to a
-// broker that all brokers can reach. This happens before the ends consider each other down, so their
-// clients' unacked deliveries are not requeued. An in-memory queue can't move to another broker, so
-// clients at the other end of the cut link can reach that queue again only when the link is back.
+// The other brokers still reach the two brokers at the ends of the link. Each end reports that it
+// can't reach the other, and the other brokers relay the report (missed.go). Both ends transfer
+// leadership of their groups to a broker that all brokers can reach. This happens before the ends
+// consider each other down, so their clients' unacked deliveries are not requeued. An in-memory queue
+// can't move to another broker. So if it is at one end, clients at the other end can reach it again
+// only when the link is back.
 //
 // # How does a replaced broker get its data?
 //
-// A broker that starts with an empty directory has forgotten the votes and acks that its raft ids
-// have given. So it must never use these ids again. It comes back as another member, a replacement
+// A broker that starts with an empty directory has forgotten the votes and acks that it gave under
+// its raft ids. So it must never use these ids again. It comes back as another member, a replacement
 // (replace.go, conf_change.go).
 //
 //	the broker without its data              the other brokers
@@ -65,20 +67,20 @@
 //	                                         broker as wiped, and ignore its messages
 //	2  persists a replacement id      ◀────  send MsgWiped
 //	   and stops
-//	3  starts again, under that id    ────▶  still don't trust it
+//	3  starts again, under that id    ────▶  still don't trust the broker
 //	4                                        an operator calls "mirrormq replace"; MsgReplace informs
 //	                                         all brokers
 //	5                                        the topology's leader removes the old id
 //	                                         and adds the new one as a learner
-//	6  is a member of the topology    ◀────  trust it from here on; the leaders of its other groups
-//	                                         repeat step 5
+//	6  is a member of the topology    ◀────  trust the broker from now on; the leaders of its other
+//	                                         groups repeat step 5
 //	7  gets a checkpoint, the live    ◀────  send these as to any mirror that fell behind: see package
 //	   bodies and the log                    snapshot
 //	8  serves clients                 ◀────  each group's leader makes the learner a voter, once the
 //	                                         learner has nearly caught up
 //
-// Each group records its members in its raft log and its checkpoints. Only the topology group needs
-// the operator's command.
+// Each group records its members in its raft log and its checkpoints. The operator's command is needed
+// only to admit the replacement to the topology group.
 //
 // # How is a broker found at a new address?
 //
@@ -93,8 +95,8 @@
 // a queue declared at one broker is usable at every broker (applied.go).
 //
 // Package broker creates the Cluster and calls it at start, at stop and for operator commands.
-// Package backbone passes it messages and reports lost links and brokers (messages.go,
+// Package backbone passes messages to the Cluster and reports lost links and brokers (messages.go,
 // peer_events.go). The Cluster calls the groups' loops (raftgroup), and the gateways and their
-// servers (gateway). It creates the parts that need other brokers: snapshot.Transfers and
-// bodies.Source.
+// servers (gateway). The Cluster also creates the parts that need other brokers: snapshot.Transfers
+// and bodies.Source.
 package cluster

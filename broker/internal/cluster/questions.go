@@ -57,7 +57,7 @@ func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, 
 	}
 }
 
-// receive answers a request in a new goroutine, so that later messages don't wait for it.
+// receive answers a request in a new goroutine, so that later messages need not wait for the answer.
 func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 	reply := func(answer []byte) { c.SendTo(from, gateway.ToGateway, gateway.NewAnswer(m.Call, answer)) }
 	q.mu.Lock()

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// lookupSize is how many messages are looked up at a time. For the other messages of a job, the
-	// worker keeps only id ranges.
+	// lookupSize is how many messages of a job are looked up at a time. For the job's remaining messages,
+	// the worker keeps only id ranges.
 	lookupSize = 16 << 10
 	// submitBytes is about how many bytes of dead letters are submitted together.
 	submitBytes = 256 << 10
@@ -26,7 +26,7 @@ const (
 // goroutines: one handles jobs, and the other refreshes the topology when jobs need a refresh.
 type Worker struct {
 	config Config
-	// topologyReady is closed by TopologyReady.
+	// topologyReady is closed by the method TopologyReady.
 	topologyReady chan struct{}
 
 	mu struct {
@@ -34,12 +34,12 @@ type Worker struct {
 		stopped    bool
 		handles    uint64                     // incremented whenever all routed dead letters have been submitted
 		handling   bool                       // some dead letters may be routed but not yet submitted
-		lastNumber uint64                     // number of the job that Take received most recently
+		lastNumber uint64                     // number of the job most recently passed to Worker.Take
 		backlogs   map[entry.QueueID]*backlog // one for each queue with unfinished jobs
 		runnable   []*backlog                 // backlogs whose next job is not blocked
 		windows    []*groupWindow
-		// refreshed is the number of the last job taken before the latest refresh of the topology
-		// began. staleTopology blocks the jobs that need a later refresh.
+		// The first field is the number of the last job that arrived before the latest refresh of the
+		// topology began. staleTopology blocks the jobs that need a later refresh.
 		refreshed        uint64
 		staleTopology    blocker
 		relocatingTarget blocker
@@ -82,8 +82,8 @@ func New(c Config) *Worker {
 }
 
 // TopologyReady signals that the local topology has caught up since this broker started. The worker
-// is idle until then. A restarted broker may become a leader at once, and without this wait it would
-// drop dead letters for queues that it doesn't know yet. Call TopologyReady only once.
+// is idle until then. A restarted broker may become a leader at once. Without this wait, the broker
+// would drop dead letters for queues that it doesn't know yet. Call TopologyReady only once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
 
 // IsTopologyReady reports whether TopologyReady was called. Any goroutine may call it.

@@ -27,7 +27,7 @@ type Config struct {
 	// smaller than a majority.
 	Voters int
 	// Self is this broker's name. While this broker leads, the Client uses the group's Server, which it
-	// finds in the table Local. It reaches any other leader through the Remote field.
+	// finds in Config.Local. The Client reaches any other leader through Config.Remote.
 	Self   string
 	Local  *base.Table[entry.GroupID, *Server]
 	Remote Remote
@@ -37,9 +37,9 @@ type Config struct {
 	Now func() time.Time
 	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
 	Pause *pause.Detector
-	// RequestTick requests an early Tick. This is needed because Ticks become rare once a Tick has
-	// reported that the Client is idle. RequestTick must not block. It may be nil if Tick is called
-	// often anyway.
+	// RequestTick requests an early call of Client.Tick. This is needed because such calls become rare
+	// once one of them has reported that the Client is idle. RequestTick must not block. It may be nil
+	// if Client.Tick is called often anyway.
 	RequestTick func()
 	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the
 	// channels still own their deliveries.
@@ -48,7 +48,7 @@ type Config struct {
 
 // Remote carries messages to other brokers. Its methods must not block.
 type Remote interface {
-	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
+	// SendTo returns false if the message is lost. The second argument is ToLeader or ToGateway.
 	SendTo(broker string, direction byte, m *Message) bool
 	// Room reports whether the link to a broker can take size bytes now. If not, Client.Writable is
 	// called when there may be room.
@@ -67,18 +67,18 @@ type Client struct {
 		leader     string
 		term       uint64
 		state      clientState
-		gone       bool                // set by GiveUp; can be true only while disconnected
+		gone       bool                // set by Client.GiveUp; can be true only in the state "disconnected"
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
 		waiting    []*Message          // messages queued until the link has room for a submission
 		greetings  uint64              // sequence number of the last MsgHello
 		checkedAt  time.Time           // when the pending checkSession began, or zero
 		greetedAt  time.Time
 		timeout    time.Duration // how long to wait for the answer to MsgHello
-		epoch      uint32        // Pause.Epoch at the last MsgHello or successful checkSession
+		epoch      uint32        // the value of Pause.Epoch at the last MsgHello or successful checkSession
 		ownerships ownerships
 
 		lastSeq uint64
-		// unconfirmed holds the submissions from firstSeq on. Completed ones are nil.
+		// This slice holds the submissions from sequence firstSeq on. Completed submissions are nil.
 		unconfirmed []*Submission
 		firstSeq    uint64
 		progress    time.Time // when the last result arrived
@@ -99,11 +99,11 @@ type Client struct {
 type clientState uint8
 
 const (
-	// disconnected: there is no leader, it is unreachable, or a message to it was lost.
+	// In the disconnected state, there is no leader, the leader is unreachable, or a message to it was lost.
 	disconnected clientState = iota
 	// In the greeting state, the Client has sent MsgHello and its own state, and awaits the answer.
 	greeting
-	// accepted: the leader has answered MsgHello.
+	// In the accepted state, the leader has answered MsgHello.
 	accepted
 )
 
@@ -115,11 +115,11 @@ func (s clientState) String() string {
 type consumer struct {
 	queue.Consumer
 	to *Receiver
-	// uncredited counts the deliveries for which Credit has not been called yet.
+	// This field counts the deliveries for which Client.Credit has not been called yet.
 	uncredited int
-	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
+	// This set holds a no-ack consumer's messages that are not written to the socket yet.
 	unwritten idset.Set
-	// detached is set if the consumer was detached while it still had unwritten messages.
+	// This flag is set if the consumer was detached before all those messages were written.
 	detached bool
 }
 
@@ -185,8 +185,8 @@ func (c *Client) Leader() string {
 	return c.mu.leader
 }
 
-// Known returns the leader that has accepted the Client, or "" if none has. It also returns the last
-// term that had a leader.
+// Known returns the leader that has accepted the Client's session, or "" if no leader has. It also
+// returns the last term that had a leader.
 func (c *Client) Known() (leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -206,7 +206,7 @@ func (c *Client) IsNewTerm(term uint64) bool {
 // AwaitLeader waits until a leader has accepted the Client.
 func (c *Client) AwaitLeader(ctx context.Context) error { return c.awaitLeader(ctx, "") }
 
-// awaitLeader waits until the named broker has accepted the Client. "" matches any broker.
+// awaitLeader waits until the named broker has accepted the Client. An empty name matches any broker.
 func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()

@@ -23,7 +23,7 @@ func (c *countedOrder) Propose(payload []byte) (uint64, error) {
 }
 
 // With a commit delay, publishes wait until that delay has passed since the last entry. They don't
-// wait if there are many, or if a request depends on them.
+// wait if they fill a batch, or if a request depends on them.
 func TestCommitDelayBatchesPublishes(t *testing.T) {
 	const many = 64 // A batch of this size doesn't wait.
 	var wakes []time.Duration
@@ -64,8 +64,8 @@ func TestCommitDelayBatchesPublishes(t *testing.T) {
 	u.expectLeft(3+many+2, 0)
 }
 
-// Lingering acks delay neither a consumer's next message nor a client's request. A request sees the
-// client's earlier acks.
+// Lingering acks (acks that wait to share an entry) delay neither a consumer's next message nor a
+// client's request. A request sees the effect of the client's earlier acks.
 func TestRequestsFlushLingeringAcks(t *testing.T) {
 	for _, c := range []struct {
 		name string

@@ -57,7 +57,8 @@ func (o *scriptedConsensus) Elected() bool                  { return o.term != 0
 func (o *scriptedConsensus) Idle() bool                     { return int(o.applied) == len(o.proposals) }
 func (o *scriptedConsensus) InvalidateLease()               { o.silent = true }
 
-// Paused steps down, as raft does. From then on, ConfirmedIndex ignores the indexes that the test set.
+// Paused steps down, as raft does. From then on, ConfirmedIndex ignores the indexes that were set by
+// the test.
 func (o *scriptedConsensus) Paused() {
 	o.calls = append(o.calls, "paused")
 	o.term, o.confirms = 0, nil

@@ -15,19 +15,19 @@ import "time"
 // that wait for their confirms.
 
 const (
-	// publishLinger is how long after the last entry a publish may linger.
+	// publishLinger is how long a publish may linger, counted from the previous entry.
 	publishLinger = time.Millisecond
 	// If entries are slow to commit, as on a busy machine, the linger time grows to an entry's
-	// latency × lingerEntries, up to maxPublishLinger. It grows only if the average number of
-	// submissions per entry is at least sharedBy.
+	// latency × lingerEntries, up to maxPublishLinger. The time grows only if the average number of
+	// submissions per entry is at least the constant sharedBy.
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
 	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
-	// A publisher's peak of unconfirmed publishes shrinks by the factor peakDecay with each
-	// submission. Its confirm window counts as full if more than fullWindow × peak publishes are
-	// unconfirmed.
+	// A publisher's recorded peak of unconfirmed publishes shrinks by the factor peakDecay with each
+	// submission. The publisher's confirm window counts as full if its number of unconfirmed publishes
+	// exceeds fullWindow × peak.
 	peakDecay  = 1 - 1./32
 	fullWindow = 0.75
 )
@@ -48,8 +48,8 @@ func (p *PublisherPace) IsPipelining(unconfirmed uint64) bool {
 type entryPace struct {
 	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
-	took        time.Duration // from proposal to apply, capped at maxPublishLinger
-	latency     time.Duration // from proposal to apply, without a cap
+	took        time.Duration // average time from proposing an entry to applying it, capped at maxPublishLinger
+	latency     time.Duration // the same average without a cap
 	submissions float64       // average number of submissions per entry
 }
 
@@ -70,7 +70,7 @@ func (p *entryPace) applied(index uint64, now time.Time) {
 	p.index = 0
 }
 
-// linger returns how long after the last entry a publish may linger.
+// linger returns how long a publish may linger, counted from the previous entry.
 func (p *entryPace) linger() time.Duration {
 	if p.submissions < sharedBy {
 		return publishLinger

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// A single broker has messages and clients when others join it. The clients keep their connections,
-// and the broker restarts with its old flags.
+// A single broker already has messages and clients when other brokers join it. The clients keep their
+// connections, and the broker can later restart with its old flags.
 func TestStandaloneBrokerBecomesACluster(t *testing.T) {
 	t.Parallel()
 	const secret, each = "of what was one broker", 300

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// FakeAPI serves fixed responses, keyed by escaped path. It accepts only the user guest.
+// FakeAPI serves fixed responses, keyed by escaped path. It accepts only the user "guest".
 func FakeAPI(t *testing.T, answers map[string]string) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +76,7 @@ func (c Shell) Queue(t *testing.T) string {
 	return name
 }
 
-// Served is a running serve command.
+// Served is a running `mirrormq serve` process.
 type Served struct {
 	*Process
 	AMQP, HTTP string

@@ -63,8 +63,8 @@ func (l *localCluster) welcome() {
 	l.say("")
 }
 
-// environment returns the variables that point mirrormq's commands at the brokers. They list all
-// brokers, so that the commands work while one is down.
+// environment returns the variables that point mirrormq's commands at the brokers. The variables list
+// all brokers, so that the commands work while one broker is down.
 func (l *localCluster) environment() []string {
 	var urls, apis []string
 	for _, b := range l.members() {
@@ -91,5 +91,5 @@ func (l *localCluster) writeEnvironment() error {
 	return os.WriteFile(l.environmentPath(), []byte(text), 0o644)
 }
 
-// anonymous removes guest's credentials from a URL. All commands log in as guest by default.
+// anonymous removes the credentials of the user "guest" from a URL. All commands use them by default.
 func anonymous(url string) string { return strings.Replace(url, "guest:guest@", "", 1) }

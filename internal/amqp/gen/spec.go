@@ -68,7 +68,7 @@ func readSpec() (*spec, error) {
 	return &s, nil
 }
 
-// extensions are RabbitMQ's additional methods. If the XML already defines one, the XML's
+// extensions are RabbitMQ's additional methods. If the XML already defines a method, the XML's
 // definition wins. The module's current XML has all of them except the class "access".
 var extensions = []class{
 	{Name: "connection", Methods: []method{

@@ -17,9 +17,9 @@ import (
 // rawConnection writes raw frames, for sequences that no client library sends.
 type rawConnection struct {
 	net.Conn
-	// The channel "closed" receives the broker's connection.close, or nil if the socket closes without one.
+	// This channel receives the broker's connection.close, or nil if the socket closes without one.
 	closed chan *wire.ConnectionClose
-	// If deaf is true, the client stops reading once its channels are open.
+	// If this flag is set, the client stops reading once its channels are open.
 	deaf bool
 }
 
@@ -93,7 +93,7 @@ func (c *rawConnection) wasRefused(ctx context.Context) error {
 	select {
 	case why := <-c.closed:
 		if why == nil || why.ReplyCode != wire.CodeResourceError {
-			return fmt.Errorf("closed with %+v, want a resource error", why)
+			return fmt.Errorf("the broker closed the connection with %+v, want a resource error", why)
 		}
 		return nil
 	case <-time.After(10 * time.Second):

@@ -14,11 +14,11 @@ import (
 )
 
 // Lost is a fault that deletes a broker's data. The broker restarts with an empty directory, and an
-// operator replaces it.
+// operator admits it with the command "replace".
 var Lost = lost("without its data", nil)
 
-// lost returns a fault like Lost. If the function "then" is not nil, it injects a second failure
-// after the broker has become a member again, but before the broker has recovered its data.
+// lost returns a fault like the variable Lost. The optional callback injects a second failure after
+// the broker has become a member again, but before the broker has recovered its data.
 func lost(name string, then func(ctx context.Context, c *Cluster, b *Broker) error) Fault {
 	return Fault{
 		name,

@@ -20,8 +20,8 @@ import (
 
 var released = flag.String("released", "", "commit of the release to upgrade from")
 
-// A cluster of the last release is upgraded broker by broker, under load. While one broker still
-// runs the old release, each broker leads once and fails once.
+// A cluster that runs the previous release is upgraded broker by broker, under load. While one broker
+// still runs the old release, each broker leads once and fails once.
 func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -49,7 +49,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.play(Killed, leader, time.Second)
 	}
 	if level := r.formatLevel(b[0]); level != before {
-		t.Errorf("format level %d, want %d until %s is upgraded", level, before, b[2].Name)
+		t.Errorf("the format level is %d, want %d until %s is upgraded", level, before, b[2].Name)
 	}
 	r.upgrade(b[2], today)
 	r.until("the brokers write newer formats", func() bool { return r.formatLevel(b[0]) > before })
@@ -113,7 +113,7 @@ func startRelease(t *testing.T, binary string) *run {
 	return start(t, 3, quorum("majority"))
 }
 
-// upgrade stops a broker and starts it again as another release.
+// upgrade stops a broker and restarts it with the binary of another release.
 func (r *run) upgrade(b *Broker, binary string) {
 	r.t.Helper()
 	r.play(Fault{
