@@ -19,8 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// deleteWatcher watches for entries that delete queues. The hook "before" runs before such an entry
-// is applied. The hook "after" receives the number of deleted messages.
+// deleteWatcher watches for entries that delete queues. Its first hook runs before such an entry is
+// applied. Its second hook runs afterwards, and receives the number of deleted messages.
 type deleteWatcher struct {
 	raftgroup.StateMachine
 	model  *queue.Machine // a second state machine that applies the same entries
@@ -71,7 +71,7 @@ func watchDeletes(t *testing.T, b *broker.Broker, before func(), after func(mess
 	}
 }
 
-// refused reports whether err is an error. It fails the test unless err is nil or an AMQP error with
+// refused reports whether err is not nil. It fails the test unless err is nil or an AMQP error with
 // the given code.
 func refused(t *testing.T, err error, code int) bool {
 	t.Helper()
@@ -82,8 +82,8 @@ func refused(t *testing.T, err error, code int) bool {
 	return err != nil
 }
 
-// besideDeletes calls the function "round" repeatedly, each time with a new queue, on a single broker
-// and on a cluster. Each call gets two clients; in the cluster they use different brokers.
+// besideDeletes calls the callback repeatedly, each time with a new queue, first on a single broker and
+// then on a cluster. Each call gets two clients; in the cluster they use different brokers.
 func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker, name string, one, other bt.Client)) {
 	play := func(t *testing.T, leader, b1, b2 *broker.Broker) {
 		one, other := bt.Dial(t, b1.AMQPAddr().String()), bt.Dial(t, b2.AMQPAddr().String())
@@ -163,7 +163,7 @@ func TestDeleteIfUnusedDropsNoConcurrentConsumer(t *testing.T) {
 }
 
 // Regression: a queue stayed registered if its client disconnected during the deletion. Publishes
-// to it were confirmed and dropped until the next sweep.
+// to that queue were confirmed and dropped until the next periodic cleanup.
 func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -206,8 +206,8 @@ func TestCancelWaitsOnlyBrieflyForDeadLetters(t *testing.T) {
 	}
 }
 
-// A leader deletes a queue from its group but fails to unregister it. The next leader or the next
-// declare finishes the deletion.
+// A leader deletes a queue from its group but fails to unregister the queue. The next leader or the
+// next declare finishes the deletion.
 func TestInterruptedQueueDeletionIsFinishedLater(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)

@@ -31,7 +31,7 @@ func TestDeliveryLimitSurvivesFailover(t *testing.T) {
 	}
 	bt.Must(t, again.Nack(false, true))
 	if d := bt.Next(t, c.Subscribe("dead")); string(d.Body) != "poison" || bt.LastDeath(d) != "q delivery_limit 1" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v, want the body \"poison\" and one death with the reason delivery_limit", d.Body, d.Headers)
 	}
 	select {
 	case d := <-deliveries:
@@ -56,7 +56,7 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 	bt.Must(t, err)
 	cluster.cut(leader)
 	cluster.Leader(bt.FirstGroup, leader)
-	c.ExpectEmpty("dead") // A get waits until the new leader knows which messages are unacked.
+	c.ExpectEmpty("dead") // A basic.get waits until the new leader knows which messages are unacked.
 	if acked := c.PublishAll("", "reject", bt.Texts("4 5")...); fmt.Sprint(acked) != "[true false]" {
 		t.Fatalf("the publishes were acked as %v, want only the first acked", acked)
 	}
@@ -66,7 +66,7 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 	for _, want := range []string{"1", "2"} {
 		d, err := awaitMessage(c, "dead")
 		if err != nil || string(d.Body) != want || bt.LastDeath(d) != "drop maxlen 1" {
-			t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v (error: %v), want %q with one maxlen death", d.Body, d.Headers, err, want)
+			t.Errorf(bt.BrokenPromise+"the dead letter is %q with headers %v (error: %v), want the body %q and one death with the reason maxlen", d.Body, d.Headers, err, want)
 		}
 	}
 	c.ExpectQueue("drop", "3 4 5")

@@ -37,24 +37,24 @@ type simBroker struct {
 	// runtime fails if a system call in a synctest bubble has to wait for the processor.
 	directories []string
 	disk        *simDisk
-	members     *topology.Members // the members known to its last process; nil before format level 1
-	// founder is true for an initial member. The field "joins" is true for a broker that joins the
-	// running cluster, and "asks" is true while its join request is pending.
+	members     *topology.Members // the members known to the broker's last process; nil before format level 1
+	// founder is true for an initial member. The second flag is true for a broker that joins the
+	// running cluster. The third flag is true while that broker's join request is pending.
 	founder, joins, asks bool
 	promises             *cluster.Promises
-	process              *simProcess // nil while it is down
-	// upgraded is true if the broker reads newer formats than the previous release.
+	process              *simProcess // nil while the broker is down
+	// upgraded is true if the broker can read formats that the previous release can't.
 	upgraded bool
-	// disturbed is when this broker was last lost, paused or cut off. Such an event lets
-	// other brokers reassign its deliveries. The field "bumpy" is when a link last lost a message.
-	// Such a loss must be harmless unless the leader changes.
+	// disturbed is when this broker was last lost, paused or cut off. Such an event lets other brokers
+	// reassign this broker's deliveries. The second field is when a link last lost a message. Such a
+	// loss must be harmless unless the leader changes.
 	disturbed, bumpy time.Duration
 }
 
 // simProcess is one run of a broker, from its start to its exit. It runs the real code with a
 // simulated disk, network and clients.
 type simProcess struct {
-	channels, consumers uint64 // counters for the ids of its clients
+	channels, consumers uint64 // counters for the ids of the clients' channels and consumers
 	s                   *simulation
 	of                  *simBroker
 	epoch, incarnation  uint64
@@ -71,7 +71,7 @@ type simProcess struct {
 
 	paused, stopping, ready, dead bool
 	since, went                   time.Duration // start and end of the process's last pause
-	confirmed, delivered          time.Duration // when its clients last got a confirm and a delivery
+	confirmed, delivered          time.Duration // when the process's clients last got a confirm and a delivery
 	stalled                       []func()      // events deferred until the pause ends
 	unsent                        []func()      // sends deferred until the pause ends; they run before the deferred events
 	// files has an entry for each checkpoint that is being written.
@@ -112,7 +112,8 @@ func (b *simBroker) empty() {
 }
 
 // recordIncarnations writes the first incarnation of each broker into the data directory, unless
-// the directory already has one. For a broker that joined, the topology has the incarnation.
+// the directory already has an incarnation for that broker. The incarnation of a broker that joined
+// later is stored in the topology.
 func (b *simBroker) recordIncarnations() error {
 	incarnations := make(map[string]uint64)
 	for i, other := range b.s.brokers {
@@ -161,7 +162,7 @@ func (p *simProcess) open() error {
 		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
 	}, tuning{checkpointBytes: s.plan.checkpoint, keepRelocated: shortKeep, raft: replicate.Config{
-		Recent:          replicate.NewBudget(64<<10, 32<<10), // Too small to cache everything.
+		Recent:          replicate.NewBudget(64<<10, 32<<10), // This budget is too small to cache all entries.
 		RetainReachable: s.plan.keep, RetainUnreachable: s.plan.keep, RetainFollower: s.plan.keep,
 	}})
 	p.broker = b
@@ -240,7 +241,7 @@ func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 	p.bodies[id] = &simBodies{process: p, group: id, ring: node.Ring()}
 	b.config.Clock = p.wallClock(id)
 	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Bodies: p.bodies[id]})
-	b.config.Clock = time.Now // No other broker shares the in-memory group.
+	b.config.Clock = time.Now // The in-memory group uses the plain clock, because no other broker shares that group.
 	p.groups[id] = g
 	l.SetMachine(&simMachine{Group: g, p: p, model: p.s.model.groups[id]})
 	return nil
@@ -265,14 +266,14 @@ func restoreSim[T any](p *simProcess, g entry.GroupID, fresh func() T, read func
 func (p *simProcess) loopConfig(id entry.GroupID) raftgroup.Config {
 	c := p.broker.loopConfig(id, fmt.Sprintf("group %d", id))
 	c.AfterFunc = p.later
-	c.Yield = func() {} // The driver must keep the processor.
+	c.Yield = func() {} // The goroutine that runs the simulation's events must keep the processor.
 	if id < entry.Volatile {
 		c.AckLinger = p.s.plan.linger
 	}
 	return c
 }
 
-// drive registers a loop, so that the simulation runs its rounds.
+// drive registers a loop, so that the simulation runs the loop's rounds.
 func (p *simProcess) drive(l *raftgroup.Loop) {
 	p.loops = append(p.loops, &simLoop{Loop: l})
 }
@@ -285,8 +286,8 @@ type simClusterLog struct {
 
 func (l simClusterLog) Pending() (time.Time, time.Duration, bool) { return l.disk.pending() }
 
-// newTimer returns a function that sets a timer. When the timer fires, it calls wake as a simulation
-// event.
+// newTimer returns a function that sets a timer. When the timer fires, the given callback runs as a
+// simulation event.
 func (p *simProcess) newTimer(wake func()) func(time.Duration) bool {
 	sets := 0
 	return func(d time.Duration) bool {
@@ -301,7 +302,7 @@ func (p *simProcess) newTimer(wake func()) func(time.Duration) bool {
 	}
 }
 
-// handle runs do on this process now, or once it is no longer paused.
+// handle runs the callback on this process now, or once the process is no longer paused.
 func (p *simProcess) handle(do func()) {
 	switch {
 	case p.dead:
@@ -313,10 +314,10 @@ func (p *simProcess) handle(do func()) {
 	}
 }
 
-// later runs the function "do" on this process after the delay d.
+// later runs the callback on this process after the delay d.
 func (p *simProcess) later(d time.Duration, do func()) { p.s.after(d, func() { p.handle(do) }) }
 
-// every runs the function "do" repeatedly, at intervals of d.
+// every runs the callback repeatedly, at intervals of d.
 func (p *simProcess) every(d time.Duration, do func()) {
 	var again func()
 	again = func() {

@@ -74,9 +74,10 @@ func (l *simLog) contains(content string) bool {
 	return false
 }
 
-// kept checks that every confirmed message was enqueued, unless its quorum allows the loss. A
-// message must never be lost if the gateway of a running broker still held it. With a quorum below
-// the majority, a message may be lost only if too few brokers took part in an election.
+// kept checks that every confirmed message was enqueued, unless the message's quorum allows the loss.
+// A message must never be lost while the broker that confirmed it keeps running, because that broker's
+// gateway still holds the message. With a quorum below the majority, a message may be lost only if
+// too few brokers took part in an election.
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {

@@ -6,14 +6,14 @@ import "sync/atomic"
 type Stats struct {
 	// Reconnects counts lost connections.
 	Reconnects uint64
-	// Published counts messages sent to a broker. Republished counts the retries among them, after a
+	// Published counts messages sent to a broker. Republished counts those that were retries after a
 	// broken connection or a nack.
 	Published, Republished uint64
 	// Confirmed, Nacked and Returned count publishes by result.
 	Confirmed, Nacked, Returned uint64
 	// Delivered counts received messages. Redelivered counts the subset with the redelivered flag.
 	Delivered, Redelivered uint64
-	// Acked, Rejected and Requeued count deliveries by settlement. Retried counts handler retries.
+	// Acked, Rejected and Requeued count deliveries by how they were settled. Retried counts handler retries.
 	Acked, Rejected, Requeued, Retried uint64
 	// Stale counts deliveries that could not be settled because their connection was gone. Their
 	// messages are delivered again.

@@ -15,10 +15,10 @@ var (
 	simSeconds = flag.Int("sim.seconds", 15, "virtual seconds of a run")
 )
 
-// chaos is a world with random faults.
+// chaos is a simulated cluster (a world) with random faults.
 type chaos struct {
 	*world
-	// The map "back" holds the time at which each dead, paused, hung or cut-off node recovers.
+	// back maps each dead, paused, hung or cut-off node to the time at which the node recovers.
 	back map[*node]time.Time
 
 	promotions int
@@ -124,14 +124,14 @@ func TestSimulatedGroupsPromoteTheMostCaughtUp(t *testing.T) {
 				hash := c.play()
 				if seed == first {
 					if again := newChaos(t, seed, k.size, k.quorum).play(); again != hash {
-						t.Fatalf("seed %d gave history %x, then %x, want the same", seed, hash, again)
+						t.Fatalf("two runs of seed %d gave the history hashes %x and %x, want the same hash", seed, hash, again)
 					}
 				}
 				promotions += c.promotions
 				unclean += c.unclean
 				proposals += c.proposals
 			}
-			t.Logf("%d runs: %d promotions, %d unclean, %d proposals", runs, promotions, unclean, proposals)
+			t.Logf("%d runs: %d promotions, %d unclean promotions, %d proposals", runs, promotions, unclean, proposals)
 		})
 	}
 }

@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Forget writes a checkpoint file at index 0, without a state, that replaces all records from index
-// 0 on (see the type replacement). The group may later reuse the same indexes and terms, so this
-// replacement is the only sign that the earlier records no longer belong to the group. Therefore:
+// Forget writes a checkpoint file at index 0 that holds no state. The file records a "replacement": a
+// note that the group's earlier records, from index 0 on, are no longer valid (see that type). The
+// group may later reuse the same indexes and terms, so this replacement is the only sign that the
+// earlier records no longer belong to the group. Therefore:
 //   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
 //     one, because its removal can fail or be undone by a power failure. In that case, the file that
 //     records the more recent Forget counts as newer, regardless of the two files' log positions.
@@ -20,11 +21,11 @@ import (
 //     one that compaction has copied.
 
 // Forget deletes a group's entries and checkpoints, leaving its log empty. The hard state keeps its
-// term and vote; its commit index becomes 0. Afterwards the group may begin again like any new mirror:
-// with entries from index 1 on, or with Refill and a checkpoint.
+// term and vote; its commit index becomes 0. Afterwards the group may start again like any new mirror:
+// either with entries from index 1 on, or with Refill and a checkpoint.
 //
 // Forget is atomic, even after a crash or an error. The caller may retry after an error, unless the
-// log has stopped. Forget blocks on the disk. O(entries).
+// log has stopped. Forget waits for the disk, and takes O(entries) time.
 //
 // Version 0.1.0 can't read the result, so the cluster's format level must be at least 1.
 //
@@ -45,18 +46,18 @@ func (l *Log) Forget(id entry.GroupID) error {
 	return l.removeCheckpoints(id, c.path)
 }
 
-// forgetGroup completes a checkpoint that forgets the group, unless there is nothing to forget.
-// Compaction has to wait for the same reason as in replaceLog.
+// forgetGroup writes the checkpoint file that marks the group as forgotten, unless there is nothing to
+// forget. Compaction must wait meanwhile, for the same reason as in replaceLog.
 func (l *Log) forgetGroup(c *checkpoint) error {
 	l.compactor.compacting.Lock()
 	defer l.compactor.compacting.Unlock()
 	l.mu.RLock()
 	oldest := l.mu.segments[0]
 	l.mu.RUnlock()
-	// After all earlier appends, write a record of kindFront that drops no segment. This write has two
-	// purposes. It flushes the group's deferred commit index, which must not be written after the group's
-	// log has become empty. It also advances the log's sequence number, so that no earlier checkpoint file
-	// records the same sequence number as the new file.
+	// After all earlier appends, write a record of kindFront. Such a record normally drops old segments,
+	// but this one drops none. The write has two purposes. First, it flushes the group's deferred commit
+	// index, which must not be written after the group's log has become empty. Second, it advances the
+	// log's sequence number, so that no earlier checkpoint file has the same sequence number as the new file.
 	there := false
 	err := l.writer.do(&task{front: oldest, run: func() error {
 		l.mu.RLock()
@@ -129,8 +130,8 @@ func (c *catalog) restore(k checkpoint) {
 	}
 }
 
-// forgottenBefore returns the sequence number at which the group was last forgotten, or 0 if it never
-// was. Earlier records don't belong to the group.
+// forgottenBefore returns the sequence number at which the group was last forgotten, or 0 if the group
+// was never forgotten. Earlier records don't belong to the group.
 func forgottenBefore(replaced []replacement) uint64 {
 	if len(replaced) > 0 && replaced[0].from == 0 {
 		return replaced[0].before

@@ -10,7 +10,7 @@ package queue
 //
 //  1. The old leader sends message 1 to A and message 2 to B. Then that leader fails.
 //  2. Message 1 never arrives. B has message 2.
-//  3. The new leader has message 1 ready, and may give it to B, after message 2.
+//  3. Under the new leader, message 1 is ready again. B may get it, although B already has message 2.
 //
 // So message 1 is marked as redelivered, like every out-of-order delivery. To keep the order instead,
 // a leader would have to send B nothing until A has received all earlier messages.
@@ -19,7 +19,7 @@ package queue
 // higher priority may simply have been published later.
 //
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
-// for each message between the highest settled or unacked id and the mark.
+// for each message between the highest settled or unacked id and the high-water mark.
 func (d *Dispatcher) Recovered() {
 	d.recovered = true
 	d.confirmActive()

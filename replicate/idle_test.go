@@ -13,6 +13,6 @@ func TestAskLeaderRecoversMissedEntries(t *testing.T) {
 	behind.node.AskLeader()
 	c.exchange(t, 1, 2, 3)
 	if len(behind.applied) <= had {
-		t.Errorf("the mirror still has %d entries, want more", had)
+		t.Errorf("the mirror has still applied only %d entries, want more", had)
 	}
 }

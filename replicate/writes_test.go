@@ -45,7 +45,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 			}
 		}
 		if q.len() != len(numbers) || q.len() == 0 && (got != put || q.entries != 0) {
-			t.Fatalf("seed %d: %d writes are queued, want %d; %d of %d responses were released and %d entries are counted, want all and 0 if the queue is empty", seed, q.len(), len(numbers), got, put, q.entries)
+			t.Fatalf("seed %d: %d writes are queued, want %d; %d of %d responses were released and %d entries are counted; an empty queue must have released all responses and count 0 entries", seed, q.len(), len(numbers), got, put, q.entries)
 		}
 	}
 	if cap(q.queue) > 1<<16 {
@@ -64,6 +64,6 @@ func TestDuplicateStorageResponseIsQueuedOnce(t *testing.T) {
 		q.attachToNewest([]*raftpb.Message{r})
 	}
 	if responses, _ := q.pop(1); len(responses) != 6 {
-		t.Errorf("%d responses wait, want 6: %v", len(responses), responses)
+		t.Errorf("%d responses are queued, want 6: %v", len(responses), responses)
 	}
 }

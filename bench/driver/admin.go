@@ -6,8 +6,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// amqpAdmin is a connection for declaring and deleting over AMQP. It is off the hot path, so both
-// AMQP drivers use amqp091-go for it.
+// amqpAdmin is a connection for declaring and deleting over AMQP. Its speed does not matter, so both
+// AMQP drivers use amqp091-go for this connection.
 type amqpAdmin struct {
 	conn *amqp.Connection
 	ch   *amqp.Channel
@@ -37,8 +37,8 @@ func (r Route) published() Route {
 	return r
 }
 
-// Declare creates the queues. If t has an exchange, Declare also creates it as a durable fanout
-// exchange and binds the queues to it.
+// Declare creates the queues. If t has an exchange, Declare also creates that exchange as a durable
+// fanout exchange, and binds the queues to it.
 func (a *amqpAdmin) Declare(t Topology) error {
 	arguments := amqp.Table{}
 	for name, value := range map[string]string{"x-queue-type": t.QueueType, "x-ack-quorum": t.AckQuorum} {

@@ -1,6 +1,6 @@
 // Package backbone carries bytes between brokers. It offers datagrams, which may be lost, and
 // links, which are ordered, numbered and flow-controlled. It knows nothing of raft, groups or
-// queues. Package cluster owns it and implements [Handler].
+// queues. Package cluster owns the Backbone and implements [Handler].
 //
 // The transport is NATS: either a server embedded in each broker, with routes that form a full
 // mesh, or an external NATS cluster. NATS delivers at most once and silently drops messages when a
@@ -10,18 +10,18 @@
 // gateway resends its submissions, and the state machine drops the duplicates.
 //
 // An external cluster is reached with nats.go. The embedded server is reached with our own client
-// ([local]) over an in-process pipe. For each class, a writer goroutine writes to the pipe and a
-// reader goroutine calls the handler, with no other goroutine in between. nats_internals.go lists
-// where this package relies on more than the server's public API, and why.
+// ([local]) over an in-process pipe. For each class of traffic, a writer goroutine writes to the pipe
+// and a reader goroutine calls the handler, with no other goroutine in between. nats_internals.go
+// lists where this package relies on more than the server's public API, and why.
 //
 // # Cost of a message
 //
-// From a group's loop on one broker to its loop on another, a message passes through seven goroutines:
-// the class's writer, the server's reader, the route's writer, the other server's reader, the client's
-// writer, our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls
-// take as much again. When messages are sent one at a time, the cost therefore depends on the number
-// of messages, and on whether each goroutine runs on the same thread as the goroutine before it (see
-// package processors).
+// From a group's loop on one broker to the group's loop on another, a message passes through seven
+// goroutines: the class's writer, the server's reader, the route's writer, the other server's reader,
+// that server's writer to our client, our reader, and the loop. In a trace, each step takes 2 to 3 µs,
+// and the route's two system calls take as much again. When messages are sent one at a time, the cost
+// therefore depends on the number of messages, and on whether each goroutine runs on the same thread
+// as the goroutine before it (see package processors).
 //
 // # Classes
 //
@@ -29,7 +29,8 @@
 // its own TCP connection for each pair of brokers. So heartbeats (beats) never queue behind bulk
 // traffic. One class's connection may be closed while the others are open. A peer therefore counts
 // as up only while the links of all classes can be opened: see membership.checkLinks.
-// Backbone.watchRoutes explains how a connection can stay closed forever, and repairs that.
+// Backbone.watchRoutes repairs connections that would stay closed forever; its comment explains how
+// that can happen.
 //
 // # Names
 //
@@ -44,19 +45,20 @@
 // and keeps it. No broker is ever renumbered, so existing links are not disturbed. Package cluster
 // reports joins and removals (AddPeer, RemovePeer); a [roster] is a snapshot of the members.
 //
-// A broker that joins or starts dials all the brokers it knows. A running NATS server does not dial
-// new brokers; they dial it. The server stops dialing brokers that left, and follows changes of address.
+// A broker that joins or starts dials all the brokers that it knows. A running NATS server does not
+// dial new brokers; the new brokers dial the server. The server stops dialing brokers that have left,
+// and follows changes of address.
 //
 // After a joined broker is removed, its slot may be reused while that broker still runs, unaware of
-// the removal. Hellos (the periodic frames that show that a broker is alive) from and to joined
-// brokers therefore carry a hash of both ends' names.
+// the removal. To tell the two brokers apart, each hello from or to a joined broker carries a hash of
+// the names of both ends. A hello is the periodic frame that shows that a broker is alive.
 //
 // A broker without a slot can't subscribe or send. It can use [Ask] to send one request to a
 // member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
-// have the secret or a certificate. The subject has no hash, because the caller does not know the
-// founders yet:
+// have the secret or a certificate. Unlike the other subjects (see below), the subject of such a
+// request has no hash of the founders' names, because the caller does not know the founders yet:
 //
-//	mirrormq.CLUSTER.ask                in the account of the class beats
+//	mirrormq.CLUSTER.ask                the request, in the NATS account of the class "beats"
 //	mirrormq.CLUSTER.ask.RANDOM         the answer: kind 1 | …
 //
 // # Subjects
@@ -85,7 +87,7 @@
 // size in bytes.
 //
 //	any       kind 1 | sender 1 | epoch 8 | …
-//	hello     … | incarnation 8 | heard 8 | 1, if the recipient is heard without a detour, 0 if it is not | hash of names 8
+//	hello     … | incarnation 8 | heard 8 | direct 1 | hash of names 8
 //	leave     …
 //	left      … | your epoch 8
 //	datagram  … | payload
@@ -97,30 +99,32 @@
 //	beat      … | size of the hello 1 | hello without its head | datagram's payload
 //	detour    … | recipient 1 | relay 1 | frame
 //
-// "sender" is a broker's number, and "epoch" is a random number that this broker chose at startup.
-// "heard" is the recipient's epoch as the sender hears it, or 0. A peer is up when its hello echoes
-// the local broker's epoch, which proves that both directions work. However, a peer counts as down
-// while one of its links stays closed. Hellos between founders omit the hash, and also the byte before
-// the hash if that byte is 0.
+// The field "sender" is a broker's number, and "epoch" is a random number that the sender chose at
+// startup. The field "heard" is the recipient's epoch as the sender hears it, or 0. The field "direct"
+// is 1 if the sender hears the recipient without a detour, and otherwise 0. Hellos between founders
+// omit the hash, and also omit "direct" if that field is 0.
+//
+// A peer is up when its hello echoes the local broker's epoch, which proves that both directions work.
+// However, a peer counts as down while one of its links stays closed.
 //
 // # Detours
 //
 // NATS servers in a full mesh do not forward for each other. If the route between two brokers is
-// cut, a third broker that reaches both acts as a relay. Within half a second, each end starts
-// wrapping its frames for the other in detour frames (detour.go).
+// cut, a third broker that reaches both acts as a relay. Within half a second, each of the two brokers
+// starts to wrap its frames for the other broker in detour frames (detour.go).
 //
 // # Generations of a link
 //
 // A link is one direction of a class between two brokers. Its frames are numbered within a
 // generation:
 //
-//  1. The sender opens a generation with an "open" frame, which it repeats until it is acked. It
-//     numbers the generation's frames from 1.
+//  1. The sender opens a generation with an "open" frame, which it repeats until the frame is acked.
+//     The sender numbers the generation's frames from 1.
 //  2. The receiver acks two counts. The count of bytes that have arrived paces the sender's writes.
 //     The count of bytes that the receiver's owner has consumed limits how much the sender accepts.
 //  3. A receiver that misses a number answers with a "gap" frame, and ignores the rest of the
 //     generation. A sender whose frames are not acked sends probes, which also reveal the loss of
 //     the last frame.
-//  4. A gap, a lost peer, a lost connection or an unanswered probe ends the generation. The
+//  4. A gap, a lost peer, a lost connection or an unanswered probe ends the generation. The sender's
 //     owner is told once, and the next generation begins.
 package backbone

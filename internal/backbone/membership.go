@@ -44,7 +44,7 @@ const (
 type membership struct {
 	b        *Backbone
 	events   chan event
-	leave    chan chan struct{} // each channel sent here is closed once all live peers have acked the leave
+	leave    chan chan struct{} // each channel sent here is closed once all live peers have acked this broker's planned stop
 	removals chan removal
 	stop     chan struct{}
 	done     chan struct{}
@@ -52,9 +52,9 @@ type membership struct {
 	peers        [maxBrokers]peer      // by broker number; this broker's own entry is unused
 	paths        [maxBrokers]*peerPath // by broker number; m.path creates each entry on first use
 	leaving      chan struct{}
-	leaveUnacked map[uint8]bool // peers that have not answered this broker's leave
+	leaveUnacked map[uint8]bool // peers that have not acked this broker's planned stop
 	helloSlot    int64          // the time slot (of length helloEvery) in which all peers were last sent a hello
-	hellos       int            // rounds of hellos so far
+	hellos       int            // number of rounds of hellos so far
 }
 
 func newMembership(b *Backbone) *membership {
@@ -121,9 +121,9 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy is called while this broker is starved of CPU. It records two pauses of this process, so
-// that the longer timeouts for a busy machine apply. Those timeouts are needed because other threads
-// may wait long for a processor even while the ticks are nearly on time.
+// markBusy is called while this broker is starved of CPU. It records two pauses of this process, as if
+// they had just happened, so that the longer timeouts for a busy machine apply. Those timeouts are
+// needed because other threads may wait long for a processor even while the ticks are nearly on time.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
 		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
@@ -231,8 +231,8 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 
 // checkLinks marks a peer as down while the link of any class to that peer is dead, even though the
 // peer's hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
-// not have noticed the dead link, so its messages are still accepted. Attempts to open the links
-// continue.
+// not have noticed the dead link, so this broker still accepts the peer's messages. This broker also
+// keeps trying to open the links.
 func (m *membership) checkLinks(n uint8, now time.Time) {
 	closed, longest := 0, time.Duration(0)
 	var class Class
@@ -305,7 +305,7 @@ func (m *membership) startLeave(known chan struct{}) {
 	m.checkLeave()
 }
 
-// leaveAll repeats the announcement to the peers that have not answered.
+// leaveAll repeats the announcement of the planned stop to the peers that have not answered.
 func (m *membership) leaveAll() {
 	for n := range m.leaveUnacked {
 		m.b.control(Beats, n, kindLeave, control{})

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// certificatesOf returns a source with a new certificate for a broker on 127.0.0.1.
+// certificatesOf returns a certificates.Source with a new certificate for a broker on 127.0.0.1.
 func certificatesOf(t *testing.T, a *testcert.Authority, name string) *certificates.Source {
 	t.Helper()
 	return certificatesFor(t, a, name, "127.0.0.1")

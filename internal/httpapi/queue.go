@@ -21,7 +21,7 @@ type Queue struct {
 	State      string         `json:"state"`
 	Policy     *string        `json:"policy"`
 	Operator   *string        `json:"operator_policy"`
-	Effective  map[string]any `json:"effective_policy_definition"` // both policies merged
+	Effective  map[string]any `json:"effective_policy_definition"` // the policy merged with the operator policy
 
 	Consumers       int      `json:"consumers"`
 	Messages        uint64   `json:"messages"`
@@ -50,7 +50,7 @@ type Queue struct {
 	// MirrorMQ extensions:
 	AckQuorum string   `json:"ack_quorum,omitempty"`
 	Group     uint32   `json:"group"`
-	OldestAge int64    `json:"oldest_message_age"`  // ms; 0 without messages
+	OldestAge int64    `json:"oldest_message_age"`  // in ms; 0 if the queue is empty
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
 
 	figures.Counters `json:"-"`
@@ -59,7 +59,8 @@ type Queue struct {
 	Oldest time.Time `json:"-"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`
-	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
+	// Epoch changes when the queue's leader or group changes. Such a change may leave some deliveries and
+	// acks uncounted.
 	Epoch uint64 `json:"-"`
 }
 
@@ -70,7 +71,7 @@ func (q *Queue) Stats() *MessageStats { return cmp.Or(q.MessageStats, &MessageSt
 // Key returns the queue's vhost and name.
 func (q *Queue) Key() QueueName { return QueueName{Vhost: q.Vhost, Name: q.Name} }
 
-// QueueStorage counts a queue's messages that are only in memory, and those on disk.
+// QueueStorage counts a queue's messages that are only in memory, and the messages that are on disk.
 type QueueStorage struct {
 	Memory             uint64 `json:"memory"` // the queue's memory use, in bytes
 	MessagesRAM        uint64 `json:"messages_ram"`

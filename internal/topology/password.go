@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// guestPassword is the well-known default password of the user guest.
+	// guestPassword is the well-known default password of the user "guest".
 	guestPassword = "guest"
 	// guestSalt is constant, so that every cluster begins with the same state. A random salt would
 	// protect nothing, because the password is public.
@@ -46,8 +46,8 @@ func (h Hashing) IsHash(b []byte) bool {
 	return function != nil && (len(b) == 0 || len(b) >= function.Size() && len(b) <= 2*maxName)
 }
 
-// HashPassword hashes a password for User.PasswordHash. The salt should be random
-// (RabbitMQ's has 4 bytes; 16 are better).
+// HashPassword hashes a password for User.PasswordHash. The salt should be random. RabbitMQ uses a
+// salt of 4 bytes; 16 bytes are better.
 func HashPassword(salt []byte, password string) []byte { return SHA256.hash(salt, password) }
 
 func (h Hashing) hash(salt []byte, password string) []byte {

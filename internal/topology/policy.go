@@ -47,7 +47,7 @@ type policy struct {
 	Policy
 	matcher         *pattern.Matcher
 	literal         string // see policyIndex
-	classic, quorum bool   // whether that queue type supports all settings of the policy
+	classic, quorum bool   // for each of these queue types: whether it supports all settings of the policy
 }
 
 type policyKey struct {
@@ -87,7 +87,7 @@ func (p *policy) appliesTo(queueType string) bool {
 type policies struct {
 	byKey  map[policyKey]*policy
 	index  policyIndex
-	merged map[[2]*policy]*Applied // caches the results of merge, by policy and operator policy
+	merged map[[2]*policy]*Applied // caches the results of merge, keyed by the pair of policy and operator policy
 }
 
 // put adds a policy. It returns the replaced policy of the same name, if any.
@@ -101,7 +101,7 @@ func (ps *policies) put(p *policy) (replaced *policy) {
 	return replaced
 }
 
-// remove removes a policy and returns it, nil if there is none.
+// remove removes a policy and returns it. If there is no such policy, the result is nil.
 func (ps *policies) remove(key policyKey) *policy {
 	removed := ps.byKey[key]
 	if removed != nil {
@@ -111,7 +111,7 @@ func (ps *policies) remove(key policyKey) *policy {
 	return removed
 }
 
-// of returns the policies that apply to a queue, or to an exchange if queueType is "".
+// of is the lookup of the policies that apply to a queue, or to an exchange if queueType is "".
 // It returns nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
@@ -160,7 +160,7 @@ func smaller(a, b any) any {
 }
 
 // Policies returns the policies that currently apply to the queue, or nil. Unlike the other fields
-// of a Queue, the policies can change. Policies is safe to call from any goroutine.
+// of a Queue, the policies can change. Any goroutine may call this method.
 func (q *Queue) Policies() *Applied {
 	if q.policies == nil {
 		return nil
@@ -169,7 +169,8 @@ func (q *Queue) Policies() *Applied {
 }
 
 // Argument returns the effective value of an argument such as "x-max-length", or nil. If both the
-// queue and a policy set it, the smaller number wins; for other types the queue's value wins.
+// queue and a policy set the argument, the smaller number wins. For values that are not numbers, the
+// queue's value wins.
 func (q *Queue) Argument(name string) any {
 	own, applied := q.Arguments[name], q.Policies()
 	if applied == nil {
@@ -284,20 +285,20 @@ func parsePolicy(r *varint.Reader) Policy {
 	return p
 }
 
-// AppendPutPolicy creates or replaces a policy; see CheckPolicyLevel. It fails like
-// AppendDeclareExchange.
+// AppendPutPolicy appends an op that creates or replaces a policy; see also CheckPolicyLevel. It
+// returns the same errors as AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
 	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
 	d = binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
 	return appendTable(dst, d, p.Definition)
 }
 
-// AppendDeletePolicy deletes a policy.
+// AppendDeletePolicy appends an op that deletes a policy.
 func AppendDeletePolicy(dst []byte, vhost, name string, operator bool) []byte {
 	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePolicy)), vhost), name), operator)
 }
 
-// Policies lists all policies by vhost and name. Within a vhost, operator policies come last.
+// Policies lists all policies, sorted by vhost and name. Within a vhost, operator policies come last.
 func (s *State) Policies() (list []Policy) {
 	for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {
 		list = append(list, s.vhosts[vhost].policies.sorted()...)

@@ -153,7 +153,7 @@ func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []strin
 	writeResult(w, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
-// openCluster lets other brokers join this standalone broker. It responds once they can join.
+// openCluster lets other brokers join this standalone broker. It responds once joining is possible.
 func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	var o httpapi.Opening
 	if !decode(w, r, &o) {

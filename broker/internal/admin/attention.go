@@ -69,7 +69,7 @@ func attentionOf(q *httpapi.Queue, now time.Time) (a attention) {
 	return a
 }
 
-// limitOf returns a queue's limit from its arguments and policies, or +Inf if it has none.
+// limitOf returns a queue's limit from its arguments and policies, or +Inf if the queue has no limit.
 func limitOf(q *httpapi.Queue, name string) float64 {
 	limit := math.Inf(1)
 	for _, value := range []any{q.Arguments["x-"+name], q.Effective[name]} {
@@ -86,7 +86,7 @@ func limitOf(q *httpapi.Queue, name string) float64 {
 type trend struct {
 	window int64     // the number of the current minute
 	lows   [4]uint64 // minimum lengths, current minute first
-	known  int       // number of valid elements in lows
+	known  int       // number of valid elements in trend.lows
 }
 
 func (t *trend) add(now time.Time, length uint64) (rises bool) {

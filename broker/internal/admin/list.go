@@ -30,16 +30,16 @@ type page struct {
 	TotalCount    int `json:"total_count"`
 }
 
-// writeList responds with the views of items. The parameter ?sort orders them by a field, and
-// ?columns selects fields. With ?page=N (and optionally page_size, name and use_regex), the
-// response is one page of the items whose name matches, in RabbitMQ's envelope. writeList modifies
+// writeList responds with a view (the JSON form) of each item. The parameter ?sort orders the items by
+// a field, and ?columns selects fields. With ?page=N (and optionally ?page_size, ?name and ?use_regex),
+// the response is one page of the items whose name matches, in RabbitMQ's envelope. writeList modifies
 // the slice that it is given.
 func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V) {
 	writeUnsorted(w, r, items, nil, name, view)
 }
 
-// writeUnsorted is like writeList, but sorts the items with compare, unless compare is nil. If the
-// request has ?page but no ?sort, it sorts only the items of that page.
+// writeUnsorted is like writeList, but sorts the items with the comparison function, unless that
+// function is nil. If the request has ?page but no ?sort, only the items of that page are sorted.
 // REQUIRES: no two items compare equal.
 func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, compare func(a, b T) int, name func(*T) string, view func(*T) V) {
 	order, ok := orderOf(w, r)
@@ -131,8 +131,8 @@ func pageOf(w http.ResponseWriter, r *http.Request) (p wantedPage, ok bool) {
 
 func (p *wantedPage) pages(filtered int) int { return max(1, (filtered+p.size-1)/p.size) }
 
-// cut returns the page's index range in the filtered items. If the page does not exist, it writes
-// the error response.
+// cut returns the page's index range in the filtered items. If the page does not exist, the method
+// writes the error response.
 func (p *wantedPage) cut(w http.ResponseWriter, filtered int) (first, last int, ok bool) {
 	if pages := p.pages(filtered); p.number > pages {
 		writeError(w, http.StatusBadRequest, "page_out_of_range", "page out of range: the number of pages is "+strconv.Itoa(pages))

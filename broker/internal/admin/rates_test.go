@@ -53,7 +53,7 @@ func TestOverviewTotalsSurvivePeerRestart(t *testing.T) {
 	check := func(when, query string, want uint64) {
 		t.Helper()
 		if got := get[httpapi.Overview](t, s, "/api/overview"+query).MessageStats.Publish.Total; got != want {
-			t.Errorf("%s: %d published, want %d", when, got, want)
+			t.Errorf("%s: the overview counts %d publishes, want %d", when, got, want)
 		}
 	}
 	check("with all brokers", "", 30)
@@ -81,7 +81,7 @@ func TestExchangeTotalsSurvivePeerRestart(t *testing.T) {
 		t.Helper()
 		stats := gjson.Get(body(serve(s, request("GET", "/api/exchanges/%2f/x"+query))), "message_stats")
 		if got, rate := stats.Get("publish_in").Uint(), stats.Get("publish_in_details.rate").Raw; got != want || rate != wantRate {
-			t.Errorf("%s: %d published at the rate %q, want %d at %q", when, got, rate, want, wantRate)
+			t.Errorf("%s: the exchange counts %d publishes at the rate %q, want %d at %q", when, got, rate, want, wantRate)
 		}
 	}
 	check("with all brokers", "", 15, "0")

@@ -1,5 +1,5 @@
-// Package alarms watches a broker's memory and free disk space. While either crosses its limit, the
-// cluster blocks publishers; consuming and acking go on.
+// Package alarms watches a broker's memory and free disk space. While either is beyond its limit, the
+// cluster blocks publishers; consuming and acking continue.
 package alarms
 
 import (
@@ -16,12 +16,12 @@ import (
 )
 
 // alarmInterval is how often memory and disk are checked. RabbitMQ waits up to 10 s between checks,
-// but a disk can fill sooner at 100 MB/s.
+// but at 100 MB/s a disk can fill up in less time than that.
 const alarmInterval = 250 * time.Millisecond
 
-// The interval between checks grows to idleInterval while two conditions hold: memory use and free
-// disk space change by less than idleChange between checks, and both are more than idleHeadroom
-// away from their limits. A broker can't use up idleHeadroom in one second.
+// The interval between checks grows to idleInterval while two conditions hold. First, memory use and
+// free disk space change by less than idleChange between checks. Second, each of them is more than
+// idleHeadroom away from its limit. A broker can't use up idleHeadroom in one second.
 const (
 	idleInterval = time.Second
 	idleChange   = 1 << 20
@@ -70,14 +70,14 @@ type Resources struct {
 const collectEvery = 4
 
 // garbageCheck distinguishes garbage from live memory by forcing a collection. Blocked publishers
-// allocate nothing, so the runtime might not collect on its own for two minutes. An alarm raised by
-// a short burst would then last that long.
+// allocate nothing, so the runtime might not collect on its own for two minutes. Without a forced
+// collection, an alarm that a short burst has raised could last those two minutes.
 type garbageCheck struct {
-	over int // consecutive checks above the limit
+	over int // number of consecutive checks above the limit
 }
 
-// used returns the result of measure. If the result is above the limit, the method
-// collects garbage and measures again, but only once in collectEvery consecutive checks.
+// used returns the memory use that the first callback measures. If the use is above the limit, the
+// method collects garbage and measures again, but only once in collectEvery consecutive checks.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()
 	if limit <= 0 || used <= limit {
@@ -170,7 +170,8 @@ func (m *Monitor) Reason() string {
 	return ""
 }
 
-// memoryInUse returns the bytes that the runtime has mapped, minus its free and released heap.
+// memoryInUse returns the bytes that the runtime has mapped, minus the heap memory that is free or
+// was released to the system.
 func memoryInUse() int64 {
 	sample := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},

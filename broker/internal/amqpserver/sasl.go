@@ -7,15 +7,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// errCredentials is returned for a SASL response that holds no user and
-// password.
+// errCredentials is returned for a SASL response that does not hold both a user and a password.
 var errCredentials = errors.New("malformed credentials")
 
 // mechanisms are the SASL mechanisms that the broker offers, in order.
 const mechanisms = "PLAIN AMQPLAIN"
 
 // credentials takes the user and the password out of a SASL response.
-// The result "known" is false for a mechanism that is not offered.
+// The boolean result is false for a mechanism that the broker does not offer.
 func credentials(mechanism, response string) (user, password string, known bool, err error) {
 	switch mechanism {
 	case "PLAIN":
@@ -28,8 +27,9 @@ func credentials(mechanism, response string) (user, password string, known bool,
 	return user, password, true, err
 }
 
-// plain parses SASL PLAIN (RFC 4616): authorization identity, 0, user, 0, password. Like RabbitMQ
-// it rejects an authorization identity, since no user may act for another.
+// plain parses SASL PLAIN (RFC 4616): an authorization identity, a user and a password, separated by
+// zero bytes. Like RabbitMQ, it rejects a non-empty authorization identity, since no user may act for
+// another user.
 func plain(response []byte) (user, password string, err error) {
 	parts := bytes.Split(response, []byte{0})
 	if len(parts) != 3 || len(parts[0]) > 0 {
@@ -38,7 +38,7 @@ func plain(response []byte) (user, password string, err error) {
 	return string(parts[1]), string(parts[2]), nil
 }
 
-// amqplain parses RabbitMQ's AMQPLAIN: a field table without its length, with
+// amqplain parses RabbitMQ's AMQPLAIN: a field table without the length prefix, which has the fields
 // LOGIN and PASSWORD.
 func amqplain(response []byte) (user, password string, err error) {
 	table := amqp.RawTable(response)

@@ -9,12 +9,13 @@ import (
 )
 
 // promisesFile, in the data directory, stores the last log position of each copy that this broker
-// has dropped, by group. These positions are promises: the broker has acked the entries up to them.
-// The acks still count, because the broker uses the same raft id if it gets a copy of the group again.
+// has dropped, by group. These positions are called promises, because the broker has acked the entries
+// up to each position. The acks still count, because the broker uses the same raft id if it gets a
+// copy of the group again.
 const promisesFile = "given-up.json"
 
-// Promises holds the content of promisesFile. A nil Promises is empty; the zero value works in
-// memory only.
+// Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its
+// promises only in memory.
 type Promises struct {
 	path string
 	mu   struct {
@@ -40,7 +41,7 @@ func (p *Promises) Of(g entry.GroupID) entry.Position {
 	return p.mu.reached[g]
 }
 
-// Keep persists the position that a group's log has reached, unless a later one is stored.
+// Keep persists the position that a group's log has reached, unless a later position is already stored.
 func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

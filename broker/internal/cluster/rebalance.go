@@ -8,10 +8,10 @@ import (
 )
 
 // WithGroups returns the member list extended to the given number of queue groups, or nil if there
-// are enough groups. A new group goes to the brokers with the fewest copies; of these, the broker that
-// leads the fewest groups is the preferred leader. The group's log begins with the current raft ids
-// of its brokers. The callback reports whether a broker is reachable. Unreachable brokers get a copy
-// only as a last resort.
+// are enough groups. A new group goes to the brokers with the fewest copies. Among those brokers, the
+// one that leads the fewest groups becomes the preferred leader. The group's log begins with the
+// current raft ids of the group's brokers. The callback reports whether a broker is reachable.
+// Unreachable brokers get a copy only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -70,15 +70,17 @@ func sharesOf(m *topology.Members) (all []*share) {
 
 // Rebalance returns the member list after the next step toward an even spread of queue groups over
 // the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// first callback reports whether a broker is reachable; an unreachable broker gets no new copy.
+// first callback reports whether a broker is reachable; an unreachable broker gets no new copy. The
+// second callback reports whether a broker is lost.
 //
 // A group is rebalanced for these reasons, in order of priority:
-//   - One of its brokers is draining. However, that broker keeps its copy if it will stay in the
-//     cluster and no other broker can take the copy.
+//   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will
+//     stay in the cluster and no other broker can take the copy.
 //   - The group has too few or too many copies.
-//   - One broker has two more copies than another, or is the preferred leader of two more groups.
+//   - One broker has at least two more copies than another broker, or is the preferred leader of at
+//     least two more groups.
 //
-// Only one group changes at a time. The step is reversed if it is no longer wanted: see shouldReverse.
+// Only one group changes at a time. A step is reversed if it is no longer wanted: see shouldReverse.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
 	rebalancing := false
 	for g, p := range m.Groups {
@@ -128,8 +130,8 @@ func shouldReverse(m *topology.Members, p topology.Placement, lost func(number u
 	})
 }
 
-// PredictBalanced returns the member list as it will be after rebalancing, counting joining brokers
-// as active. It also returns the number of steps that remain, including any in progress.
+// PredictBalanced returns the member list as it will be after rebalancing. It treats joining brokers
+// as active. It also returns the number of steps that remain, including any step in progress.
 func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
 	next := m.NextVersion()
 	for i := range next.Brokers {
@@ -183,7 +185,7 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	case next != nil && len(brokers) < int(m.Copies):
 		wanted = append(wanted, next.number)
 	case leaving < 0 && len(brokers) > int(m.Copies):
-		most := 0 // The broker with the most copies gives one up.
+		most := 0 // The broker with the most copies gives up its copy of this group.
 		copies := func(number uint64) int {
 			return active[slices.IndexFunc(active, func(s *share) bool { return s.number == number })].copies
 		}
@@ -244,8 +246,8 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 	return slices.MinFunc(reachable, compare)
 }
 
-// groupToRebalance returns a group that the source broker holds and the destination lacks, or 0. It
-// favors groups whose preferred leader is not the source.
+// groupToRebalance returns a group that has a copy on the source broker and none on the destination
+// broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
 func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

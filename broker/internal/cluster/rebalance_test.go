@@ -23,7 +23,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 			return m, moves
 		}
 		if !next.Valid() || next.Version != m.Version+1 || moves > 3*len(m.Groups)*int(m.Copies+1) {
-			t.Fatalf("step %d produced %+v from %+v, want a valid next version and a bounded number of steps", moves, next, m)
+			t.Fatalf("step %d produced the members %+v from %+v, want a valid next version and a bounded number of steps", moves, next, m)
 		}
 		for g := range next.Groups {
 			p := &next.Groups[g]
@@ -79,7 +79,7 @@ func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 					}
 				}
 				if has != min(int(m.Copies), len(active)) || len(p.Brokers) > int(m.Copies) {
-					t.Fatalf("group %d is on %v, want %d copies, capped at the number of active brokers in %+v", g+1, p.Brokers, m.Copies, m.Brokers)
+					t.Fatalf("group %d is on the brokers %v, want %d copies, or one per active broker if there are fewer; the brokers are %+v", g+1, p.Brokers, m.Copies, m.Brokers)
 				}
 			}
 			for _, b := range m.Brokers {
@@ -104,7 +104,7 @@ func spread(all []*share, of func(*share) int) int {
 	return most - least
 }
 
-// An unreachable broker gets no new copies and keeps its existing ones.
+// An unreachable broker gets no new copies and keeps its existing copies.
 func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
@@ -137,7 +137,7 @@ func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 	}
 	for g, p := range m.Groups[1:] {
 		if slices.Contains(p.Brokers, 2) {
-			t.Errorf("group %d is on %v, want no copy on the unreachable broker 2", g+1, p.Brokers)
+			t.Errorf("group %d is on the brokers %v, want no copy on the unreachable broker 2", g+1, p.Brokers)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestNewGroupsGoToReachableBrokers(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Copies: 2}, 0)
 	for g, p := range WithGroups(m, 6, func(number uint64) bool { return number != 3 }).Groups[len(m.Groups):] {
 		if slices.Contains(p.Brokers, 3) {
-			t.Errorf("new group %d is on %v, want no copy on the unreachable broker 3", g, p.Brokers)
+			t.Errorf("new group %d is on the brokers %v, want no copy on the unreachable broker 3", g, p.Brokers)
 		}
 	}
 }

@@ -27,8 +27,8 @@ func TestRangesAreCutAtANumberOfIDs(t *testing.T) {
 	}
 }
 
-// When a message is blocked, the remaining messages must follow it in order of death. That order
-// differs from the order of ids when a message of lower priority died first.
+// When a message is blocked, the remaining messages must follow it in the order in which they died.
+// That order differs from the order of ids if a message of lower priority died first.
 func TestRangesFromKeepsOrderOfDeath(t *testing.T) {
 	ranges := []entry.Range{{First: 20, Last: 29}, {First: 3, Last: 5}, {First: 9, Last: 9}}
 	for id, want := range map[entry.MessageID]string{

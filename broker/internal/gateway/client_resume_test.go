@@ -24,8 +24,8 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 	u.Tick()
 }
 
-// answerCheck answers the last call, which is the session check after a pause. It then checks the
-// ownership of a delivery from before the pause.
+// answerCheck answers the Client's last call, which asks whether the session has survived a pause of
+// the process. The helper then verifies the ownership of a delivery from before the pause.
 func (u *clientUnderTest) answerCheck(want Ownership) {
 	u.t.Helper()
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall})
@@ -39,7 +39,7 @@ func TestPausesDoNotRestartALiveSession(t *testing.T) {
 	for range 3 {
 		u.tickAfter(2 * pause.Threshold)
 	}
-	u.answerCheck(Unknown) // The check was sent before the last pause.
+	u.answerCheck(Unknown) // The answer proves nothing, because the call was sent before the last pause.
 	u.Tick()
 	u.answerCheck(Owned)
 	u.expect(nil)
@@ -80,7 +80,7 @@ func TestASlowLeaderGetsTwiceAsLongForTheNextGreeting(t *testing.T) {
 func TestDeliveryReassignedDuringAPauseIsDropped(t *testing.T) {
 	u := newPausableClient(t)
 	u.tickAfter(2 * pause.Threshold)
-	for range 2 { // The leader answers the greeting from before the pause, and then the next one.
+	for range 2 { // The leader answers the MsgHello from before the pause, and then the next MsgHello.
 		u.ledBy("b2", 1)
 		u.Receive("b2", &Message{Kind: MsgReassigned, Group: u.Group, Term: 1, Ranges: []entry.Range{{First: 1, Last: 1}}})
 		u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1})

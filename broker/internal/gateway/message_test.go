@@ -97,7 +97,8 @@ var examples = map[string]*Message{
 	"answer":               NewAnswer(3, someBytes),
 }
 
-// Release 0.2.0 wrote testdata/messages.txt. Add a line for a new message, but never change a line.
+// The file testdata/messages.txt was written by version 0.2.0. Add a line for a new message, but never
+// change a line.
 func TestMessagesKeepTheirBytes(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/messages.txt")
 	if err != nil {
@@ -116,7 +117,7 @@ func TestMessagesKeepTheirBytes(t *testing.T) {
 		}
 		for size := range encoded {
 			if _, err := ParseMessage(encoded[:size]); !errors.Is(err, ErrMalformed) {
-				t.Errorf("decoding %d bytes of %s returned %v, want ErrMalformed", size, name, err)
+				t.Errorf("decoding only the first %d bytes of %s returned %v, want ErrMalformed", size, name, err)
 			}
 		}
 	}

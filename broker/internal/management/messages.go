@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// readable returns the queue if the user may read its messages.
+// readable returns the queue if the user may read the queue's messages.
 func (s *Source) readable(user, vhost, name string) (q *topology.Queue, err error) {
 	if err := s.notServing(); err != nil {
 		return nil, err

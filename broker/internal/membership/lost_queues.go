@@ -19,21 +19,21 @@ const (
 	// deleteTimeout is how long the topology's leader waits for such a deletion before it checks
 	// whether the broker is back.
 	deleteTimeout = time.Second
-	// refusalTimeout is the dial timeout of hasEnded.
+	// refusalTimeout is the dial timeout in Member.hasEnded.
 	refusalTimeout = 200 * time.Millisecond
 )
 
 // DeleteMemoryQueues deletes the in-memory queues of an unreachable broker, and ends the pending
-// requests for them. The method returns if the broker comes back, so a broker that was briefly cut off
-// keeps its queues.
+// requests for those queues. If the broker comes back first, the method returns without deleting, so
+// a broker that was briefly cut off keeps its queues.
 //
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own
-// link. Nothing is deleted while some broker still reaches the lost one. Nothing is deleted without a
-// majority either: the deletion would commit only after the missing brokers had returned, and those
-// brokers would still have their queues.
+// link to the unreachable broker. Nothing is deleted while some broker still reaches that broker.
+// Nothing is deleted without a majority either: the deletion would commit only after the missing
+// brokers had returned, and those brokers would still have their queues.
 func (m *Member) DeleteMemoryQueues(name string) {
 	for lost, gone := time.Now(), false; !m.Cluster.Trusted(name); {
-		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the broker may reconnect just after the others.
+		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the unreachable broker may reconnect just after the majority is back.
 			lost, gone = time.Now(), false
 		}
 		gone = gone || time.Since(lost) >= memoryQueueGrace || m.hasEnded(name)
@@ -55,7 +55,7 @@ func (m *Member) DeleteMemoryQueues(name string) {
 }
 
 // hasEnded reports whether a broker's backbone address refuses connections. A refusal shows that
-// the process has exited, and is not merely unreachable or paused.
+// the process has exited, rather than being merely unreachable or paused.
 func (m *Member) hasEnded(name string) bool {
 	if m.Link.Config().NATS != "" {
 		return false

@@ -10,15 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file carries policy changes from the topology's log to a group's log. First
-// metadata/policies.go finds the queues whose policy has changed. Later queue/policy.go applies the
-// new settings on every copy. docs/architecture.md lists all steps.
+// This file carries policy changes from the topology's log to a group's log. Before this step,
+// metadata/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
+// applies the new settings on every copy. docs/architecture.md lists all steps.
 
 // maxConfigured limits how many queues are checked in one call on the loop.
 const maxConfigured = 1000
 
 // ApplyPolicies computes the queues' settings from their arguments and current policies. If this
-// broker leads the group, it proposes the settings that have changed. Safe from any goroutine.
+// broker leads the group, it proposes the settings that have changed. Any goroutine may call it.
 func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 	for part := range slices.Chunk(queues, maxConfigured) {
 		g.loop.Call(func() {

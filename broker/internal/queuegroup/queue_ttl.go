@@ -20,7 +20,7 @@ type queueTTL struct {
 
 type expiringQueue struct {
 	id        entry.QueueID
-	unusedFor time.Duration // x-expires
+	unusedFor time.Duration // how long the queue may stay unused (x-expires)
 	// lastUsed is when the queue was last used, or was last seen to have consumers.
 	lastUsed time.Time
 	check    time.Time // time of the next check. Invariant: at most lastUsed + unusedFor
@@ -78,7 +78,7 @@ func (t *queueTTL) setDeleting(q *expiringQueue) {
 	heap.Remove(&t.checks, q.index)
 }
 
-// startTTL starts the timers of all queues. O(queues).
+// startTTL starts the timers of all queues. It takes O(queues) time.
 func (g *Group) startTTL() {
 	g.ttl = queueTTL{now: func() time.Time { return g.loop.Now() }, queues: make(map[entry.QueueID]*expiringQueue)}
 	for _, q := range g.state.Queues() {
@@ -108,11 +108,11 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 	}
 }
 
-// deleteUnused proposes to delete expired queues. As in RabbitMQ, their messages are deleted too.
+// deleteUnused proposes to delete expired queues. As in RabbitMQ, the queues' messages are deleted too.
 //
-// The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So it
-// takes effect only if the group commits it. A client that tries to use the queue meanwhile learns
-// whether the queue was really deleted, even if the leader changes.
+// The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So the
+// deletion takes effect only if the group commits it. A client that tries to use the queue meanwhile
+// learns whether the queue was really deleted, even if the leader changes.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {

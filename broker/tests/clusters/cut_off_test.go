@@ -15,8 +15,8 @@ import (
 )
 
 // Regression: a broker without a majority rejected correct passwords with 401, took 30 seconds to
-// answer a declare, and reported that it was ready. A broker that started alone let clients wait
-// for ever.
+// answer a declare, and reported that it was ready. Also, a broker that started while the others were
+// down let clients wait forever.
 func TestBrokerReportsMissingMajority(t *testing.T) {
 	t.Parallel()
 	taken := make(map[string]string)

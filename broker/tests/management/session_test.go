@@ -67,7 +67,7 @@ func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 		end()
 		everywhere("after", http.StatusUnauthorized)
 		bt.Request(t, b1, bt.Guest, "POST", "definitions", exported, 204)
-		everywhere("with the user imported again, after", http.StatusUnauthorized)
+		everywhere("with the user imported again after", http.StatusUnauthorized)
 	}
 	if text := bt.Request(t, b1, bt.Guest, "GET", "definitions", "", 200); strings.Contains(text, "session") {
 		t.Error("the exported definitions contain the session key")

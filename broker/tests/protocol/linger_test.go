@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
-// overBothTransports runs a test twice: on a broker's plain port and on its TLS port. The test's
-// argument "dial" connects to the port under test.
+// overBothTransports runs a test twice: on a broker's plain port and on its TLS port. The test gets a
+// function that connects to the port under test.
 func overBothTransports(t *testing.T, test func(t *testing.T, dial func() (net.Conn, error))) {
 	a := testcert.NewAuthority(t)
 	server := a.Issue("server")

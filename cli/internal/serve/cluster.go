@@ -162,7 +162,7 @@ type localCluster struct {
 	say     func(format string, args ...any)
 	// fail ends the cluster with an error.
 	fail context.CancelCauseFunc
-	// This channel is closed to kill the brokers instead of waiting for a clean stop.
+	// kill is closed to kill the brokers instead of waiting for a clean stop.
 	kill chan struct{}
 	// wasReady is set once all brokers have become ready.
 	wasReady atomic.Bool
@@ -196,7 +196,7 @@ func (l *localCluster) run(ctx context.Context) {
 			l.tellDeath(e, countUp(up))
 		}
 		if running == 0 || !l.restart && len(up) == len(l.brokers) && countUp(up) == 0 {
-			l.fail(exit.Errorf(exit.Failure, "", "no broker is left")) // This does nothing if ctx has ended.
+			l.fail(exit.Errorf(exit.Failure, "", "no broker is left")) // This call does nothing if ctx has ended.
 		}
 	}
 	<-started

@@ -21,7 +21,7 @@ var onRabbitMQ = flag.Bool("rabbitmq", false, "test against the local RabbitMQ")
 // patience is the timeout for an expected response. RabbitMQ shows some changes only after 5 s.
 const patience = 20 * time.Second
 
-// asked is the broker under test. It holds the URLs of the HTTP API and of AMQP.
+// asked represents the broker under test. It holds the broker's URLs for the HTTP API and for AMQP.
 type asked struct {
 	testing.TB
 	url, amqp string

@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 4, "how often the broker is killed")
+	rounds = flag.Int("rounds", 4, "how many times the broker is killed")
 	seed   = flag.Uint64("seed", 0, "seed for the kill times and the damage; 0 picks a random seed")
 )
 
@@ -76,7 +76,7 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 		t.Fatalf("draining: %v\n%s", err, b.output.String())
 	}
 	confirmed, delivered, settled, problems := l.report()
-	t.Logf("%d confirmed, %d delivered, %d with a synced ack", confirmed, delivered, settled)
+	t.Logf("%d messages confirmed, %d delivered, %d with a synced ack", confirmed, delivered, settled)
 	if len(problems) > 0 {
 		t.Fatalf("broken guarantees:\n%s", strings.Join(problems, "\n"))
 	}
@@ -105,7 +105,7 @@ type broker struct {
 	exited  chan struct{}
 }
 
-// startBroker returns when the broker is ready.
+// startBroker starts a broker and returns when the broker is ready.
 func startBroker(t *testing.T, binary, data string) *broker {
 	t.Helper()
 	addresses, err := freeport.Addresses(2)
@@ -156,8 +156,8 @@ func (b *broker) kill(t *testing.T) {
 	<-b.exited
 }
 
-// damage simulates a power failure. After the log's last record it writes nothing, half a record,
-// zeros or garbage. It returns a description of its choice.
+// damage simulates a power failure. After the log's last record it writes one of these, chosen at
+// random: nothing, half a record, zeros or garbage. It returns a description of the choice.
 func damage(t *testing.T, random *rand.Rand, data string) string {
 	t.Helper()
 	tail := tailSegment(t, data)

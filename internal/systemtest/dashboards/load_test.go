@@ -16,7 +16,7 @@ const (
 	waiting, held        = 7, 5 // how many messages stay ready, and how many stay unacknowledged
 )
 
-// load runs a mix of operations on all brokers and counts them.
+// load runs a mix of operations on all brokers and counts the operations.
 type load struct {
 	mu      sync.Mutex
 	counted map[string]int
@@ -77,13 +77,13 @@ func (l *load) remember(ctx context.Context) {
 	}
 }
 
-// client is the part of the load that runs on one broker.
+// client is the part of the load that connects to one broker.
 type client struct {
 	*load
 	url                  string
 	confirming, plain    *amqp.Channel
-	work, auto, polled   string // queues
-	again, both, nowhere string // a queue, an exchange, and an unused name
+	work, auto, polled   string // names of queues
+	again, both, nowhere string // the name of a queue, the name of an exchange, and an unused name
 }
 
 // open connects to the broker and starts consumers.
@@ -129,7 +129,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// consume acks deliveries. If the argument "twice" is true, it first requeues each message once.
+// consume acks deliveries. If the last argument is true, it first requeues each message once.
 func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 	for d := range deliveries {
 		c.count("delivered", 1)

@@ -47,7 +47,7 @@ func TestSilentSockets(t *testing.T) {
 	if err := b.get(t.Context(), "/healthz"); err != nil {
 		t.Error(err)
 	}
-	wait(t, time.Second) // The broker gives a silent socket this long to send something.
+	wait(t, time.Second) // The broker waits this long for a silent socket to send something.
 	late, err := b.dial()
 	if err != nil {
 		t.Fatalf("another client can't log in: %v", err)

@@ -50,9 +50,9 @@ func TestAByteOfTheTailFlips(t *testing.T) {
 	r.judge()
 }
 
-// If a message is damaged in a segment that the broker does not read at startup, the broker detects
-// that when it reads the message for delivery. It exits instead of delivering the message, and the
-// other brokers deliver their copy.
+// A message is damaged in a segment that the broker does not read at startup. The broker detects the
+// damage when it reads the message for delivery. The broker then exits instead of delivering the
+// message, and the other brokers deliver their copy.
 func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	const count, size = 600, 16 << 10 // Together the messages exceed one segment of the log.
 	r := start(t, 3, quorum("majority"))
@@ -97,7 +97,7 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	r.judge()
 }
 
-// numbered returns bodies of about size bytes that contain their own index.
+// numbered returns bodies of about the given size in bytes. Each body contains its own index.
 func numbered(count, size int) [][]byte {
 	bodies := make([][]byte, count)
 	for i := range bodies {
@@ -106,8 +106,8 @@ func numbered(count, size int) [][]byte {
 	return bodies
 }
 
-// take consumes a queue and sets got[i] when it acks message i. It stops when all messages are acked
-// or the connection ends. Each body must match the published one.
+// take consumes a queue, and sets element i of the last argument when it acks message i. It stops when
+// all messages are acked or the connection ends. Each body must match the published body.
 func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 	r.t.Helper()
 	r.must(s.Qos(10, 0, false))
@@ -133,13 +133,13 @@ func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 	}
 }
 
-// spot is a byte of a file.
+// spot is the location of one byte in a file.
 type spot struct {
 	file   string
 	offset int64
 }
 
-// flip inverts a bit; a second call restores it.
+// flip inverts one bit of that byte. A second call restores the bit.
 func (s *spot) flip() error {
 	f, err := os.OpenFile(s.file, os.O_RDWR, 0)
 	if err != nil {
@@ -158,13 +158,13 @@ func (s *spot) mend(ctx context.Context, c *Cluster, b *Broker) error {
 	return errors.Join(s.flip(), c.Restart(ctx, b))
 }
 
-// endsDamaged waits until the process exits and reports its damaged log.
+// endsDamaged waits until the process exits, and checks that the process has reported its damaged log.
 func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	b.mu.Lock()
 	p := b.mu.process
 	b.mu.Unlock()
 	p.expect()
-	ctx, cancel := context.WithTimeout(ctx, drainTime) // Don't wait longer: later, compaction would find the damage too.
+	ctx, cancel := context.WithTimeout(ctx, drainTime) // The wait is limited, because compaction would eventually find the damage too.
 	defer cancel()
 	select {
 	case <-p.done:
@@ -191,7 +191,7 @@ func (b *Broker) segments() ([]string, error) {
 	return segments, err
 }
 
-// find returns the location of text in a sealed segment.
+// find returns the location of the given text in a sealed segment.
 func (b *Broker) find(text []byte) (spot, error) {
 	segments, err := b.segments()
 	if err != nil {

@@ -38,8 +38,8 @@ func mountMemory(t *testing.T, dir string, n int) []*volume {
 	})
 }
 
-// mountDisks mounts volumes that can fill up and also hang. Each is a disk file system in an image
-// file beside the directory.
+// mountDisks mounts volumes that can fill up and also hang. Each volume is a disk file system, stored
+// in an image file next to the broker's directory.
 func mountDisks(t *testing.T, dir string, n int) []*volume {
 	t.Helper()
 	return mountEach(t, dir, n, func(at string) error {
@@ -77,7 +77,7 @@ func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*
 			t.Skipf("skipped: file systems can't be mounted here: %v", err)
 		}
 		if err := v.protect(); err != nil {
-			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // If this fails too, err is the error to report.
+			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // Even if the unmount fails too, the first error is the one to report.
 			t.Fatal(err)
 		}
 		t.Cleanup(v.close)
@@ -102,7 +102,8 @@ func (v *volume) close() {
 	_ = v.guard.Wait() // Fails if the test's own cleanup came first.
 }
 
-// freeze simulates a hung disk: every write and fsync blocks until thaw, and then completes.
+// freeze simulates a hung disk: every write and fsync blocks until volume.thaw is called, and then
+// completes.
 func (v *volume) freeze() error { return v.turn(true) }
 
 func (v *volume) thaw() error { return v.turn(false) }
