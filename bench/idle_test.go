@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// idleDriver counts connections per URL, and declared and deleted queues.
+// idleDriver counts the connections to each URL. It also counts the queues that are declared and deleted.
 type idleDriver struct {
 	driver.Driver
 	lose bool // simulate a broker that closes idle connections

@@ -20,15 +20,15 @@ type Scenario struct {
 	Queues int
 	// FanOut sends every message to all the queues, through an exchange.
 	FanOut bool
-	// Backlog publishes everything before the first consumer connects. It
-	// needs Count.
+	// Backlog makes the run publish all messages before the first consumer connects. Count must be set
+	// too.
 	Backlog bool
 	// QueueType is the x-queue-type argument, and AckQuorum is MirrorMQ's x-ack-quorum. "" omits the
 	// argument.
 	QueueType, AckQuorum string
-	// Connections is the number of idle connections, and 0 in scenarios with messages. If it is set,
-	// nothing is published. The run measures the brokers without clients, and then with these
-	// connections and the scenario's queues.
+	// Connections is the number of idle connections; it is 0 in scenarios that send messages. If it is
+	// set, nothing is published. The run first measures the brokers without clients. Then it measures
+	// them with these connections and the scenario's queues.
 	Connections int
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
@@ -41,13 +41,13 @@ type Scenario struct {
 	AckEvery int
 	// Transient publishes without delivery mode 2.
 	Transient bool
-	// Rate is the total of all publishers, in messages per second; 0 means as fast as the window
-	// allows (a closed loop). With a rate, each message has a scheduled time. Its latency counts from
-	// that time, even if the publisher was blocked. So a one-second stall shows in all messages of
+	// Rate is the total rate of all publishers, in messages per second; 0 means as fast as the window
+	// allows (a closed loop). With a rate, each message has a scheduled time. The message's latency counts
+	// from that time, even if the publisher was blocked. So a one-second stall shows in all messages of
 	// that second, not just in one. This avoids the measuring error known as coordinated omission.
 	Rate float64
-	// KillAfter is the time into the measurement at which the first queue's leader is killed; 0 means
-	// never. No client connects to that broker. The report shows how long the clients of the other
+	// KillAfter is how long after the start of the measurement the first queue's leader is killed; 0
+	// means never. No client connects to that broker. The report shows how long the clients of the other
 	// brokers stalled.
 	KillAfter time.Duration
 	// WarmUp is how long the workload runs before measuring begins.
@@ -56,8 +56,8 @@ type Scenario struct {
 	// whichever comes first. Zero disables a bound. At least one of the two must be set.
 	Duration time.Duration
 	Count    int
-	// Drain is how long consumers may go without a delivery before the
-	// messages still missing count as lost.
+	// Drain is how long consumers wait for another delivery. After that time, the messages that are
+	// still missing count as lost.
 	Drain time.Duration
 	// Rest is how long to wait after the last client disconnects before measuring the brokers' memory
 	// again; 0 skips that measurement.

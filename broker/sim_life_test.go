@@ -68,8 +68,8 @@ func (p *simProcess) run(l *simLoop) {
 	})
 }
 
-// upgrade makes a broker read the newer formats. Once all brokers do, the cluster writes those
-// formats and stores its members in the topology.
+// upgrade makes a broker able to read the newer data formats. Once all brokers can read them, the
+// cluster writes those formats and stores its member list in the topology.
 func (b *simBroker) upgrade() {
 	b.upgraded = true
 	b.s.tell("upgrade %s", b.name)
@@ -153,7 +153,7 @@ func (b *simBroker) end() {
 	}
 }
 
-// loses notifies a process that its connections to another process broke.
+// loses notifies p that its connections to another process broke.
 func (p *simProcess) loses(other *simProcess) {
 	p.later(p.s.between(time.Millisecond, 30*time.Millisecond), func() {
 		if name := other.of.name; p.heard[name] == other.epoch && p.up[name] {
@@ -216,7 +216,7 @@ func (p *simProcess) die() {
 const stopTime = 4 * time.Second
 
 // stop simulates a planned stop. It hands over leadership, closes the clients, and waits for their
-// submissions.
+// submissions to complete.
 func (p *simProcess) stop() {
 	s, b := p.s, p.broker
 	s.tell("stop %s", p.of.name)

@@ -13,7 +13,7 @@ import (
 )
 
 // Only the majority side of a partition can change the members. The cut-off broker is removed, and
-// learns of that when it reconnects. Changes that it requested meanwhile never take effect.
+// learns of its removal when it reconnects. Changes that it requested while cut off never take effect.
 func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 	plan := simPlan{
 		name: "a cut-off broker is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,

@@ -65,7 +65,7 @@ func (ch *simChannel) follow(c *simConsumer) {
 		ch.attach(c)
 	}
 	ch.calls++
-	if ch.p.s.isSingle(c.Queue) { // Real connections do the same.
+	if ch.p.s.isSingle(c.Queue) { // Like a real connection, attach to the new group before leaving the former group.
 		c.former = append(c.former, id)
 		c.onAttached = func() {
 			was.Leave(id, func() {
@@ -113,8 +113,8 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted updates the model with the message ids that the new group knows. Nothing is published
-// during a relocation, but waiting dead letters arrive at once if the relocation is cancelled.
+// adopted updates the model with the message ids that the new group knows. No client publishes during
+// a relocation, but dead letters that were held back arrive at once if the relocation is cancelled.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return

@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Delayed messages arrive when their delay expires, shortest first, as if published at that time.
+// Delayed messages arrive in the order in which their delays expire. Each looks as if it had been
+// published at that moment.
 func TestShorterDelaysArriveFirst(t *testing.T) {
 	parallel(t)
 	c := setup(t)
@@ -71,12 +72,13 @@ func TestInvalidDelaysAreRefused(t *testing.T) {
 	}
 }
 
-// If a waiting room is deleted, one publish fails and later ones succeed.
+// A waiting room is the queue that holds delayed messages. If a waiting room is deleted, one publish
+// fails and later publishes succeed.
 func TestADeletedWaitingRoomIsRedeclared(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
-	// Route to no queue, because the last delay may expire while another test is using the broker.
+	// Route the message to no queue, because its delay may expire while another test is using the broker.
 	later := client.Message{RoutingKey: "nowhere", Delay: 20 * time.Millisecond}
 	if err := p.Publish(deadline(t), later); err != nil {
 		t.Fatal(err)
@@ -86,7 +88,7 @@ func TestADeletedWaitingRoomIsRedeclared(t *testing.T) {
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(deadline(t), later); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("Publish to a deleted room = %v, want 404", err)
+		t.Errorf("Publish to a deleted waiting room = %v, want 404", err)
 	}
 	if err := p.Publish(deadline(t), later); err != nil {
 		t.Error(err)
@@ -118,7 +120,8 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 	}
 }
 
-// Declaring a waiting room respects the timeout, the context and Close.
+// While a publish waits for its waiting room to be declared, the timeout, the context and Close can
+// each end that wait.
 func TestDelayedPublishHonorsTimeoutAndClose(t *testing.T) {
 	parallel(t)
 	f := startFake(t, confirmAll)

@@ -18,8 +18,8 @@ type catalog struct {
 	disk     int64      // bytes of all segments
 	live     int64      // bytes of records that compaction keeps
 	entries  int64
-	// The log begins at this sequence number: the segments before it are dropped. The value comes from
-	// the newest record of kindFront.
+	// front is the sequence number at which the log begins. The segments before that number are dropped.
+	// The value comes from the newest record whose kind is kindFront.
 	front uint64
 }
 
@@ -86,16 +86,16 @@ func (c *catalog) apply(r record) {
 		}
 		g.known = true
 		if r.kind == kindEntry {
-			// A new entry discards the group's entries from its own index on, but only those above the floor
-			// (the position of the group's checkpoint). At or below the floor, the new entry replaces only the
-			// entry with the same index. That is enough: for every later index up to the floor, a newer record
-			// follows in the log and replaces the outdated entry.
+			// A new entry discards the group's entries from the new entry's index on, but only those above the
+			// floor (the position of the group's checkpoint). At or below the floor, the new entry replaces only
+			// the entry with the same index. The later entries up to the floor need not be discarded: for each of
+			// them, a newer record follows in the log and replaces it.
 			c.discard(g, max(r.index, g.floor.Index+1))
 		}
 		c.place(g, r, s)
 	case kindRefill:
-		// A refilled entry (see Log.Refill) comes from another broker and is committed. So only Forget
-		// discards it. It survives a checkpoint that replaces the group's log.
+		// A refilled entry (see Log.Refill) comes from another broker and is committed. So only Log.Forget
+		// discards such an entry. The entry is kept even if a checkpoint replaces the group's log.
 		g := c.group(r.group)
 		switch {
 		case sequence < forgottenBefore(g.replaced):
@@ -109,7 +109,7 @@ func (c *catalog) apply(r record) {
 		g.hasHard, g.hardSegment = true, s.id
 		g.hard = HardState{Term: r.term, Vote: r.vote, Commit: r.index}
 		forgotten := forgottenBefore(g.replaced)
-		g.known = g.known || forgotten == 0 // A forgotten group keeps its term and vote, but stays unknown.
+		g.known = g.known || forgotten == 0 // After Log.Forget, a group keeps its term and vote, but still counts as having no data.
 		if sequence < forgotten {
 			g.hard.Commit = 0
 		}
@@ -140,7 +140,7 @@ func (c *catalog) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	return 0
 }
 
-// place records that an entry is stored as record r in s. The entry is one of the group's own
+// place records that an entry is stored as record r in segment s. The entry is one of the group's own
 // entries, not a refilled one.
 func (c *catalog) place(g *group, r record, s *segment) {
 	c.put(&g.places, r, s)
@@ -150,7 +150,7 @@ func (c *catalog) place(g *group, r record, s *segment) {
 	}
 }
 
-// put records in the index x that an entry is stored as record r in s.
+// put records in the index x that an entry is stored as record r in segment s.
 func (c *catalog) put(x *index, r record, s *segment) {
 	p := place{segment: s.id, offset: uint32(r.offset), size: uint32(r.size)}
 	if old := x.find(r.index); old != nil {
@@ -194,8 +194,8 @@ func (c *catalog) forgetBytes(p place) {
 	}
 }
 
-// release marks an entry's body as no longer needed. The entry is removed at once if it
-// lies below the floor, and otherwise when the floor passes it.
+// release marks an entry's body as no longer needed. If the entry is at or below the floor, it is
+// removed at once. Otherwise it is removed when the floor reaches it.
 func (c *catalog) release(g *group, i uint64) {
 	if i <= g.floor.Index {
 		c.removeEntry(&g.places, i)
@@ -205,7 +205,7 @@ func (c *catalog) release(g *group, i uint64) {
 }
 
 // raiseFloor raises the floor to the given position and removes the released entries below it.
-// O(entries passed). REQUIRES: the position is not below the floor.
+// The cost is O(entries that the floor passes). REQUIRES: the position is not below the floor.
 func (c *catalog) raiseFloor(g *group, at entry.Position) {
 	for i := g.floor.Index + 1; i <= min(at.Index, g.last); i++ {
 		if p := g.places.find(i); p != nil && p.released {

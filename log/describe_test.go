@@ -10,7 +10,7 @@ import (
 func TestDescribeSummarizesTheLog(t *testing.T) {
 	dir := t.TempDir()
 	if g, err := Describe(filepath.Join(dir, "missing")); err != nil || g != (Summary{Group: -1}) {
-		t.Errorf("Describe without a log = %+v, %v, want only group -1", g, err)
+		t.Errorf("Describe without a log = %+v, %v, want an empty summary with Group = -1", g, err)
 	}
 	l := mustOpen(t, dir, Options{})
 	id := l.Incarnation()

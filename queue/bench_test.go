@@ -9,11 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fill enqueues n messages of 32 bytes, spread over the queues. The argument "size" is the number of
+// fill enqueues n messages of 32 bytes, spread over the queues. The last argument is the number of
 // messages per log entry.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
-// fillRanked is like fill, but cycles through the priorities from 0 to the argument "highest".
+// fillRanked is like fill, but cycles through the priorities from 0 to its last argument.
 func fillRanked(m *Machine, queues, n, size int, highest uint8) {
 	var fx Effects
 	var ops, payload []byte
@@ -245,8 +245,8 @@ func BenchmarkRestore1M(b *testing.B) {
 	}
 }
 
-// BenchmarkCloseChannel measures the cost that CloseChannel documents. It closes one of 100
-// channels, which together hold 1,000,000 messages of one queue.
+// BenchmarkCloseChannel measures CloseChannel, whose doc comment states its cost. The benchmark closes
+// one of 100 channels, which together hold 1,000,000 messages of one queue.
 func BenchmarkCloseChannel(b *testing.B) {
 	m := NewMachine()
 	fill(m, 1, 1_000_000, 10)

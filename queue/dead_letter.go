@@ -13,9 +13,9 @@ const (
 	// stream's last death. streamSweep is how often a Machine looks for streams that are older than that.
 	streamMemory = 24 * time.Hour
 	streamSweep  = time.Hour
-	// maxStreamRuns bounds the number of runs (ranges of consecutive sequences) in all streams of a group.
-	// Most streams have one run, and take about 100 bytes. Above the bound, the older half of the runs
-	// is forgotten.
+	// maxStreamRuns bounds the number of runs (ranges of consecutive sequence numbers) in all streams of a
+	// group. Most streams have one run, and take about 100 bytes. If the bound is exceeded, the older half
+	// of the runs is forgotten.
 	maxStreamRuns = 1 << 17
 )
 
@@ -27,12 +27,12 @@ type receivedLetters struct {
 	forgotten int64
 }
 
-// letterStream records the dead letters of one Death.Stream. The highest sequence alone is not
-// enough: after bindings change, a retry may bring a dead letter with a lower sequence that this
-// queue has never received.
+// letterStream records the dead letters of one Death.Stream. It is not enough to record the highest
+// sequence number: after bindings change, a retry may bring a dead letter that has a lower number but
+// is new to this queue.
 type letterStream struct {
 	latest int64 // the highest Death.At
-	// runs are the sequences that the queue has received, or that are settled at their source.
+	// runs holds the sequence numbers that the queue has received, or that the source queue has settled.
 	// Invariant: the runs ascend, and are neither adjacent nor overlapping.
 	runs []sequenceRun
 }
@@ -74,7 +74,7 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 }
 
 // enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
-// queue refuses it permanently, but the other queues still accept it.
+// queue refuses the dead letter permanently, but the other queues still accept it.
 func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
@@ -95,7 +95,7 @@ func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
 	}
 }
 
-// receive records that a dead letter came to a queue, and reports whether it is new there.
+// receive records that a dead letter came to a queue, and reports whether it came for the first time.
 func (m *Machine) receive(q *queueState, op *Op) bool {
 	s := q.received.streams[op.Death.Stream]
 	if s.has(op.Death.Sequence) {

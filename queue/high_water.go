@@ -2,11 +2,11 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// The high-water mark is the highest id that a queue may deliver. It runs ahead of deliveries by a
-// margin, so that deliveries don't wait for the log. The ideal margin is the number of messages
-// delivered during one commit. A smaller margin stalls deliveries. A larger one needlessly marks
-// messages as redelivered after a broker is lost. So the margin starts small and doubles whenever a
-// delivery has to wait.
+// The high-water mark is the highest id that a queue may deliver. The mark runs ahead of deliveries by
+// a margin, so that deliveries don't wait for the log. The ideal margin is the number of messages
+// delivered during one commit. A smaller margin stalls deliveries. With a larger margin, more messages
+// are needlessly flagged as redelivered after a broker is lost. So the margin starts small and doubles
+// whenever a delivery has to wait.
 //
 // The mark is raised as soon as a consumer attaches, so messages that are published later rarely
 // wait. If the queue already has a backlog, the first delivery waits.
@@ -15,7 +15,7 @@ const (
 	maxMargin = 4096
 )
 
-// AppendReserves appends a Reserve for each queue whose deliveries approach its high-water mark.
+// AppendReserves appends a Reserve op for each queue whose deliveries approach its high-water mark.
 // The caller adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
 // true, the caller proposes them at once.
 func (d *Dispatcher) AppendReserves(dst []byte) []byte {
@@ -35,9 +35,9 @@ func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 // NeedsReserve reports whether ready messages are waiting for the ops that AppendReserves appends.
 func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 
-// mayDeliver reports whether a message is at or below the high-water mark and not withheld. If the
-// result is false, the queue's ready messages wait, either for a higher mark or for older messages
-// to arrive from the queue's former group.
+// mayDeliver reports whether a message is at or below the high-water mark and is not withheld for a
+// relocation. If the result is false, the queue's ready messages wait, either for a higher mark or for
+// older messages to arrive from the queue's former group.
 func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
 		return false // The message is withheld until the op Arrived is applied.
@@ -69,8 +69,8 @@ func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
 	}
 }
 
-// checkReserve adds a priority level to the list for AppendReserves, once id is within half a margin
-// of the level's mark.
+// checkReserve adds a priority level to the list for AppendReserves, once the given message id is
+// within half a margin of the level's mark.
 func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true
@@ -78,7 +78,8 @@ func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64
 	}
 }
 
-// assignedUpTo returns the id up to which all messages of a level were assigned or removed.
+// assignedUpTo returns the id up to which all messages of a priority level were given to consumers or
+// removed.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	reached := uint64(l.ids.Last)
 	if id, _, ok := dq.state.messages.next(l.cursor); ok {
@@ -87,7 +88,7 @@ func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	return max(reached, l.delivered)
 }
 
-// lowLevel is a level whose deliveries come near its high-water mark.
+// lowLevel is a priority level whose deliveries come near its high-water mark.
 type lowLevel struct {
 	queue *dispatchQueue
 	level *dispatchLevel

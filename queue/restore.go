@@ -13,7 +13,7 @@ import (
 )
 
 // Restore reads a checkpoint, up to the end of r. For invalid input it returns an error that wraps
-// ErrMalformed, and uses at most a few times as much memory as the size of that input.
+// ErrMalformed. Even then, its memory use is at most a few times the size of the input.
 func Restore(r io.Reader) (*Machine, error) {
 	in := &blockReader{source: bufio.NewReaderSize(r, checkpointBuffer)}
 	m := NewMachine()
@@ -148,7 +148,7 @@ func (q *queueState) has(id uint64) bool {
 	return ok
 }
 
-// restoreBodySizes reads the body sizes and the reported unacked count.
+// restoreBodySizes reads the body sizes, and the count of unacked messages that the leader reported.
 func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 	t := table[uint32]{pool: &m.counts}
 	readTable(in, &t, q.has, func() uint32 {
@@ -163,7 +163,8 @@ func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 	q.capacity = in.atMost(math.MaxUint32)
 }
 
-// restore reads the refusals of a session whose last submission has the sequence seq.
+// restore reads the refusals of a session. The last argument is the sequence number of the session's
+// last submission.
 func (r *refusals) restore(in *blockReader, seq uint64) {
 	r.floor = in.uvarint()
 	n := in.uvarint()
@@ -230,8 +231,8 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 // readName reads one part of a producer's key.
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
-// readTable decodes the output of tableImage.append into an empty table. It rejects a key if the
-// first callback does not know it.
+// readTable decodes the output of tableImage.append into an empty table. It rejects a key for which
+// the first callback returns false.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)

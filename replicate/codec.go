@@ -11,8 +11,8 @@ import (
 
 // This file encodes the messages between members. The codec is written by hand because protobuf
 // copies each payload twice when it is sent and once when it is received. With three members, those
-// copies cost 7 µs per KiB. In the layout below, integers are uvarints, unless a size in bytes
-// follows the field's name. Ids are 8 bytes, little-endian.
+// copies cost 7 µs per KiB. In the layout below, a number after a field's name is the field's size in
+// bytes. Ids are 8 bytes, little-endian. All other integers are uvarints.
 //
 //	type 1 | flags 1 | recipient count 1 | recipient ids … | from | term | log term |
 //	index | commit | reject hint (if flagged) | context length, context (if flagged) |
@@ -111,10 +111,11 @@ func betweenMembers(t raftpb.MessageType) bool {
 	return false
 }
 
-// ParseMessage decodes a message for the member with the given id, and sets the message's To. It
-// returns nil without an error if id is not among the recipients. Payloads and context share b's
-// memory, which must not change afterwards. ParseMessage makes two or three allocations, whose size is
-// bounded by len(b). It does not validate the message's content; Node.Step does.
+// ParseMessage decodes a message for the member with the given id, and sets the message's field To. It
+// returns nil without an error if that member is not among the recipients. The payloads and the
+// context share b's memory, which must not change afterwards. ParseMessage makes two or three
+// allocations, whose size is bounded by len(b). It does not validate the message's content; Node.Step
+// does.
 //
 // Errors: ErrMessage.
 func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
@@ -173,7 +174,7 @@ func (b *messageBox) message() *raftpb.Message {
 	return m
 }
 
-// parseEntries decodes the heads of the given number of entries, and then their payloads. The entries
+// parseEntries decodes the headers of the given number of entries, and then their payloads. The entries
 // are allocated together, so their memory is freed only when none of them is in use. That is
 // acceptable, because they also enter and leave the Ring together.
 func parseEntries(r *varint.Reader, after uint64, count int) []*raftpb.Entry {

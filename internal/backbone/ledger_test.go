@@ -8,20 +8,21 @@ import (
 	"testing"
 )
 
-// way identifies one direction of a class's link between two brokers, over all generations of the link.
+// way identifies one direction of a link between two brokers, for one traffic class. It stays the same
+// when the link breaks and reopens.
 type way struct {
 	class    Class
 	from, to string
 }
 
-// ledger checks received messages against sent ones. Each message begins with a table of its
-// sequence numbers, one per recipient.
+// ledger checks received messages against sent ones. Each message begins with a table that holds the
+// message's sequence number for each recipient.
 type ledger struct {
 	mu      sync.Mutex
 	next    map[way]uint64
 	last    map[way]uint64          // last number that arrived
-	missing map[way]map[uint64]bool // accepted numbers above the last one that arrived; true if a loss was reported
-	skipped map[way]map[uint64]bool // accepted numbers below the last one that arrived, lost without a report
+	missing map[way]map[uint64]bool // numbers of accepted messages after the last arrival; true if a loss was reported
+	skipped map[way]map[uint64]bool // numbers of accepted messages before the last arrival that were lost without a report
 	mayGap  map[way]bool            // the receiver got a LinkReset, or has just started
 
 	faults                             []string
@@ -108,7 +109,7 @@ func (l *ledger) arrive(w way, number uint64) {
 			continue
 		}
 		if !l.mayGap[w] {
-			l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived, but %d was skipped without a LinkReset", w, number, skipped))
+			l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived, but message %d was skipped without a LinkReset", w, number, skipped))
 		}
 		if !explained {
 			if l.skipped[w] == nil {
@@ -121,7 +122,7 @@ func (l *ledger) arrive(w way, number uint64) {
 	l.last[w], l.mayGap[w] = number, false
 }
 
-// excuse marks the messages sent so far as possibly lost. That is allowed once the sender has been
+// excuse marks the messages sent so far as possibly lost. A link may lose them if the sender has been
 // told that the link broke.
 func (l *ledger) excuse(w way) {
 	l.excused += len(l.skipped[w])
@@ -134,7 +135,7 @@ func (l *ledger) excuse(w way) {
 	}
 }
 
-// born records a broker's start. Its incoming links may begin at any number.
+// born records a broker's start. The first message on each of its incoming links may have any number.
 func (l *ledger) born(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,7 +16,7 @@ type Cluster struct {
 
 	// Copies is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
 	Copies int `json:"copies,omitempty"`
-	// RebalancesLeft counts the queue group copies that must still move to balance the cluster.
+	// RebalancesLeft counts the copies of queue groups that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
 	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
@@ -45,18 +45,19 @@ type Broker struct {
 	State  string `json:"state,omitempty"`
 	// The Leaves flag is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
-	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is the count after
-	// all copies have moved. Leads counts the groups that the broker leads, including the topology.
+	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is what that count will be
+	// after rebalancing. Leads counts the groups that the broker leads, including the topology.
 	Copies      int `json:"copies"`
 	CopiesAhead int `json:"copies_ahead"`
 	Leads       int `json:"leads"`
-	// MayStop is set if stopping the broker causes no interruption: the broker leads no group, and in
-	// each of its groups a majority of the members are other brokers that are caught up and not drained.
+	// MayStop is set if stopping the broker causes no interruption. For that, the broker must lead no
+	// group. Also, in each of its groups, a majority of the members must be other brokers that are caught
+	// up and not drained.
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
 	// DeadLink names a link that the responding broker can't open to this broker: "beats",
-	// "replication", "gateway" or "transfer". Running is then false, although this broker is alive.
+	// "replication", "gateway" or "transfer". In that case Running is false, although this broker is alive.
 	DeadLink string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
 	// to this broker is cut.
@@ -153,7 +154,7 @@ type Relocation struct {
 }
 
 // Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
-// broker. The response repeats it without the secret.
+// broker. The response repeats the request without the secret.
 type Opening struct {
 	Backbone string `json:"backbone"`
 	Secret   string `json:"cluster_secret,omitempty"`

@@ -8,7 +8,7 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// forbidden is an import rule: no package in the list "from" may import a package in the list "to".
+// forbidden is an import rule: no package in the first list may import a package in the second list.
 // If noTests is set, tests are exempt, because a test may play the role of another package.
 type forbidden struct {
 	from, to []string
@@ -16,7 +16,7 @@ type forbidden struct {
 	why      string
 }
 
-// The list "ours" matches every package of this module.
+// ours is a list that matches every package of this module.
 var ours = []string{""}
 
 // brokerRooms are the packages that make up a broker. Code that uses brokers only
@@ -43,7 +43,7 @@ var arrows = []forbidden{
 	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }
 
-// harness lists the packages that drive whole brokers, so they are in a higher layer than package
+// harness lists the packages that drive whole brokers. They belong to a higher layer than package
 // broker.
 var harness = []string{"internal/systemtest", "internal/lint"}
 

@@ -13,7 +13,7 @@ import (
 //	{Group: A}             the queue is in group A
 //	{Group: A, Next: B}    publishing is paused until B has the queue's state
 //	{Group: B, Former: A}  the queue is in group B, and A forwards its remaining messages
-//	{Group: B}             A has no messages left, and gets no more
+//	{Group: B}             A has no messages of the queue left, and gets no more
 type Home struct {
 	Group  entry.GroupID
 	Next   entry.GroupID // Next and Former are 0 if unused
@@ -31,7 +31,7 @@ func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 // Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
 
-// RelocatedQueue holds a queue's records from before and after a change of its Home.
+// RelocatedQueue holds two versions of a queue: from before and from after a change of its Home.
 type RelocatedQueue struct{ Before, Now *Queue }
 
 type relocateQueue struct {
@@ -59,8 +59,8 @@ func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	return OpResult{Queue: q}
 }
 
-// replace swaps a queue's record for a new one. The old record stays unchanged, because readers may
-// hold it. O(bindings to the queue).
+// replace swaps a queue's record (its *Queue) for a new one. The old record stays unchanged, because
+// readers may still use it. O(bindings to the queue).
 func (s *State) replace(old, q *Queue) {
 	s.vhosts[q.Vhost].queues[q.Name] = q
 	s.queues[q.ID] = q
@@ -75,7 +75,7 @@ func (s *State) replace(old, q *Queue) {
 	for _, b := range *q.in {
 		b.source.detach(b)
 	}
-	for _, b := range *q.in { // Detach all bindings before attaching any, because a leaf holds one *Queue for all bindings to that queue.
+	for _, b := range *q.in { // Detach all bindings before attaching any, because a leaf of the routing index holds one *Queue for all its bindings to that queue.
 		b.queue = q
 		b.source.attach(b)
 	}

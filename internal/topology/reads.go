@@ -29,7 +29,7 @@ func (s *State) Vhost(name string) (Vhost, bool) {
 	return Vhost{}, false
 }
 
-// Vhosts lists all vhosts by name.
+// Vhosts lists all vhosts, sorted by name.
 func (s *State) Vhosts() []Vhost {
 	var list []Vhost
 	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
@@ -60,7 +60,7 @@ func (s *State) Relocating() []*Queue {
 	return sorted(maps.Values(s.relocating), compareOrdinals)
 }
 
-// Queues lists a vhost's queues by name. O(n log n).
+// Queues lists a vhost's queues, sorted by name. O(n log n).
 func (s *State) Queues(vhost string) []*Queue {
 	h := s.vhosts[vhost]
 	if h == nil {
@@ -105,7 +105,7 @@ func (s *State) Exchange(vhost, name string) *Exchange {
 	return nil
 }
 
-// Exchanges lists a vhost's exchanges by name, the default exchange first.
+// Exchanges lists a vhost's exchanges, sorted by name. The default exchange comes first.
 func (s *State) Exchanges(vhost string) []*Exchange {
 	h := s.vhosts[vhost]
 	if h == nil {
@@ -119,7 +119,7 @@ func (s *State) Exchanges(vhost string) []*Exchange {
 	return list
 }
 
-// Bindings lists a vhost's bindings by source, destination, key and arguments.
+// Bindings lists a vhost's bindings, sorted by source, destination, key and arguments.
 // It omits the default exchange's implied bindings. O(n log n).
 func (s *State) Bindings(vhost string) []Binding {
 	h := s.vhosts[vhost]
@@ -167,7 +167,7 @@ func (s *State) UnsortedBindings() iter.Seq2[Binding, string] {
 	}
 }
 
-// UnsortedBindingsTo is like UnsortedBindings for the bindings to one queue or exchange.
+// UnsortedBindingsTo is like UnsortedBindings, but yields only the bindings to one queue or exchange.
 func (s *State) UnsortedBindingsTo(vhost, destination string, toExchange bool) iter.Seq2[Binding, string] {
 	var in []*binding
 	switch h := s.vhosts[vhost]; {
@@ -203,7 +203,7 @@ func (s *State) User(name string) *User {
 	return nil
 }
 
-// Users lists all users by name.
+// Users lists all users, sorted by name.
 func (s *State) Users() []*User {
 	var list []*User
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
@@ -212,7 +212,7 @@ func (s *State) Users() []*User {
 	return list
 }
 
-// Permissions lists all permissions by user and vhost.
+// Permissions lists all permissions, sorted by user and vhost.
 func (s *State) Permissions() []Permission {
 	var list []Permission
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
@@ -229,8 +229,8 @@ func (s *State) Permissions() []Permission {
 func (s *State) AccessVersion() uint64 { return s.access }
 
 // Replace prepares the restored state s to replace the old state. It raises the access version of s
-// above the old version, which invalidates cached access checks. Afterwards, Queue records that were
-// obtained from the old state report the policies of s.
+// above the old state's version, which invalidates cached access checks. Afterwards, a *Queue that a
+// caller got from the old state reports the policies of s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies

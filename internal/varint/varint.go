@@ -93,7 +93,7 @@ func (r *Reader) Uvarint() uint64 {
 	return n
 }
 
-// AtMost reads an unsigned varint, and fails if it is above limit.
+// AtMost reads an unsigned varint, and fails if the number is above the given limit.
 func (r *Reader) AtMost(limit uint64) uint64 {
 	n := r.Uvarint()
 	if n > limit {

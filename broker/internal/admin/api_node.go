@@ -47,8 +47,8 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeObject(w, r, v)
 }
 
-// totals returns the current totals. With many queues, the sums over queues come from the last
-// sample.
+// totals returns the current totals. If there are many queues, the sums over all queues are not
+// recomputed, but taken from the last periodic sample.
 func (s *Server) totals() figures.Totals {
 	source := s.config.Source
 	if len(source.QueueNames()) < manyQueues {
@@ -83,7 +83,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 		v.Brokers = append(v.Brokers, a.broker)
 		v.ObjectTotals.Connections += other.ObjectTotals.Connections
 		v.ObjectTotals.Channels += other.ObjectTotals.Channels
-		if viewerOf(r).has(monitoring) { // For users without this right, s.narrow has already counted the consumers of all brokers.
+		if viewerOf(r).has(monitoring) { // For users without the monitoring right, s.narrow has already counted the consumers of all brokers.
 			v.ObjectTotals.Consumers += other.ObjectTotals.Consumers
 		}
 		if v.Listeners != nil && other.Listeners != nil {
@@ -203,8 +203,8 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 	})
 }
 
-// resetStatistics clears the history of samples. It does not reset the counters, which are kept per
-// client.
+// resetStatistics clears the history of samples. It does not reset the counters, which are kept
+// separately for each client.
 func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []string) {
 	s.rates.clearHistory()
 	w.WriteHeader(http.StatusNoContent)

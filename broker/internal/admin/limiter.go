@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxConcurrentReads limits how many responses to read requests are built concurrently. Each
+	// maxConcurrentReads limits how many responses to read requests are built concurrently. Each response
 	// costs memory and CPU in proportion to the number of queues. Further requests wait for up to
 	// slotTimeout. Each client address may have at most maxRequests pending requests.
 	maxConcurrentReads = 2
@@ -52,8 +52,9 @@ func newLimiters() limiters {
 	}
 }
 
-// limiter limits the resources used by the responses to one kind of request. Each response is built
-// completely in memory before it is sent, so a slow client holds only that memory, and no slot.
+// limiter limits the resources used by the responses to one kind of request. A request needs one of
+// the limiter's slots only while its response is built in memory. The response is sent afterwards, so
+// a slow client holds that memory but no slot.
 type limiter struct {
 	slots    chan struct{}
 	mu       sync.Mutex
@@ -93,7 +94,7 @@ func (a *answer) Write(b []byte) (int, error) {
 	return a.body.Write(b)
 }
 
-// limitHTTP wraps next in the concurrency limit.
+// limitHTTP wraps a handler in the concurrency limit.
 func (s *limiter) limitHTTP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, next) })
 }

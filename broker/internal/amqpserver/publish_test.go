@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Regression test: a large message without a confirm was dropped at the publish timeout, while the
-// small ones around it waited for a leader.
+// Regression test: a large message that was published without confirms was dropped at the publish
+// timeout, while the small messages before and after it kept waiting for a leader.
 func TestOnlyPublishesWithConfirmsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &slowGroup{submitted: make(chan *gateway.Submission, 1)}

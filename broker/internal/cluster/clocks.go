@@ -2,8 +2,8 @@ package cluster
 
 import "time"
 
-// maxClockDifference is how far two brokers' wall clocks may differ before a warning is logged. It
-// allows for the time that a status message is in transit.
+// maxClockDifference is how far two brokers' wall clocks may differ before a warning is logged. The
+// value allows for the time that a status message spends in transit.
 const maxClockDifference = 10 * time.Second
 
 // compareClocks warns if another broker's wall clock differs from the local one. The last argument

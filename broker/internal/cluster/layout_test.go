@@ -29,8 +29,8 @@ func TestBrokersNeverGenerateTheSameID(t *testing.T) {
 	}
 }
 
-// A removed broker serves clients until its vote is no longer needed. Regression: during that time
-// its ids collided with another broker's.
+// A removed broker serves clients until its vote is no longer needed. Regression: during that time,
+// the ids that it generated collided with another broker's ids.
 func TestRemovedBrokerKeepsUniqueIDs(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	first := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0)
@@ -70,7 +70,7 @@ func TestGroupsAndTheirLeadersAreSpreadEvenly(t *testing.T) {
 						t.Fatalf("%d brokers, %d copies: group %d is on %q, want a distinct broker for each copy", brokers, copies, g+1, list)
 					}
 					if g < len(before) && !slices.Equal(list, before[g]) {
-						t.Fatalf("%d brokers, %d copies: group %d is on different brokers after a group is added: with %d groups on %q, with %d groups on %q; want the same brokers", brokers, copies, g+1, groups-1, before[g], groups, list)
+						t.Fatalf("%d brokers, %d copies: group %d moved when a group was added; with %d groups it is on %q, and with %d groups on %q; want the same brokers", brokers, copies, g+1, groups-1, before[g], groups, list)
 					}
 				}
 				if most := spread(has, names); most > 1 {
@@ -92,7 +92,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		config         LayoutConfig
 		logged         int
 		groups, copies int
-		// refusal is the expected error; ignored is the expected warning about an ignored flag.
+		// The expected error, and the expected warning about an ignored flag.
 		refusal, ignored string
 	}{
 		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: defaultGroups, copies: 3},
@@ -167,8 +167,8 @@ func TestAReplacementIDIdentifiesItsBroker(t *testing.T) {
 	}
 }
 
-// ledBelow returns a function that reports whether a group has a leader. Only the groups below id
-// have one.
+// ledBelow returns a function that reports whether a group has a leader. Only the groups with an id
+// below the given one have a leader.
 func ledBelow(id entry.GroupID) func(entry.GroupID) bool {
 	return func(g entry.GroupID) bool { return g < id }
 }

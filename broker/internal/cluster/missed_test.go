@@ -23,7 +23,7 @@ func (n testNetwork) want(t *testing.T, missed map[string]int) {
 	t.Helper()
 	for name, b := range n {
 		if got := b.Missed(); !maps.Equal(got, missed) {
-			t.Errorf("%s reports the missed brokers %v, want %v", name, got, missed)
+			t.Errorf("%s reports these brokers as missed (unreachable from other brokers): %v, want %v", name, got, missed)
 		}
 	}
 }
@@ -48,7 +48,8 @@ func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
 	})
 }
 
-// One end of a cut link notices the cut first. It must not transfer leadership to the other end.
+// The broker at one end of a cut link notices the cut first. It must not transfer leadership to the
+// broker at the other end.
 func TestALinkIsCutForBothEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -97,8 +98,8 @@ func TestStartingBrokerIsNotMissed(t *testing.T) {
 	})
 }
 
-// After a pause a broker does not yet know which peers it misses. It must not report a dead peer as
-// alive.
+// After a pause, a broker does not yet know which peers it can't reach. The broker must not report a
+// dead peer as alive.
 func TestDeadPeerIsNotReportedAliveAfterAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")

@@ -13,14 +13,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The package documentation lists the steps that replace a broker that has lost its data. Such a
-// broker is called "wiped".
+// A broker that has lost its data is called "wiped". It becomes a "replacement" when it restarts with
+// a new raft id. The package documentation lists the steps that replace a wiped broker.
 
 const (
 	// notifyInterval is how often a broker is told that it has lost its data.
 	notifyInterval = time.Second
 	// replaceTimeout is how long an operator's replace command stays valid. Only the topology group
-	// needs the command; the other groups follow automatically.
+	// needs the command; the other groups then admit the replacement automatically.
 	replaceTimeout = 30 * time.Second
 )
 
@@ -28,10 +28,10 @@ const (
 var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
-// broker is trusted, is a replacement, or joined under a former member's name. The last two kinds
-// need not be trusted, because their raft ids are new. Refusing their messages would also do harm:
-// such a broker may already lead the topology, while this broker was down and has not yet learned
-// that the other broker is a member.
+// sender is trusted, is a replacement, or joined under a former member's name. In the last two cases
+// the sender need not be trusted, because its raft id is new. Refusing its messages would also do
+// harm: the sender may already lead the topology. This broker may have been down, and may not know yet
+// that the sender is a member.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
@@ -51,8 +51,8 @@ func (c *Cluster) notifyWiped() {
 	}
 }
 
-// toNotify returns the incarnations, by name, of the brokers that need a MsgWiped now: wiped brokers
-// that still have their initial id.
+// toNotify returns the brokers that need a MsgWiped now, as a map from name to incarnation (the id of
+// the data directory). These are the wiped brokers that still have their initial raft id.
 func (p *peers) toNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)
 	p.mu.Lock()
@@ -67,8 +67,9 @@ func (p *peers) toNotify() map[string]uint64 {
 	return incarnations
 }
 
-// receiveWiped handles MsgWiped: the sender knows this broker by another incarnation. The message
-// carries the member list or, before format level 1, the numbers of copies and groups.
+// receiveWiped handles MsgWiped, which says that the sender remembers this broker with a different
+// data directory. The message carries the member list or, before format level 1, the numbers of copies
+// and groups.
 //
 // If the local log is empty, this broker stops and becomes a replacement at its next start. If the
 // log has entries, only an operator may discard the data. A broker that joined with its current data
@@ -128,8 +129,8 @@ func (p *peers) replace(name string, replacement uint64) {
 	}
 }
 
-// replacements returns the ids of the reachable replacements that the groups should have as
-// members, by name. Each of these replacements is already trusted, or an operator has approved it.
+// replacements returns the ids of the reachable replacements that should be members of the groups, by
+// broker name. Each of these replacements is already trusted, or an operator has approved it.
 func (p *peers) replacements(now time.Time) map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// batchBytes is the approximate total size of the messages that the worker buffers in order to
-// restore their order.
+// batchBytes is the approximate total size of the messages that the worker buffers, so that it can
+// handle them in the order in which they died.
 const batchBytes = 4 << 20
 
 // batch is a set of dead messages that are read together. Reading a message reads its whole log
@@ -44,9 +44,9 @@ func batches(bodies bodyReader, group entry.GroupID, messages []Message) iter.Se
 	}
 }
 
-// content returns the current message, which is valid until the next call.
+// content returns the current message's content, which is valid until the next call.
 func (b *batch) content() (entry.Content, error) {
-	// Read the first message alone: if it is blocked, reading the others would be wasted work.
+	// Read the first message alone. If it can't be dead-lettered yet, reading the others would be wasted.
 	if b.at == 1 && !slices.IsSortedFunc(b.messages[1:], byEntry) {
 		b.readAhead()
 	}
@@ -79,8 +79,8 @@ func (b *batch) readAhead() {
 	}
 }
 
-// enters reports whether the batch may submit to a group. It may if the group's window (its limit of
-// dead letters in flight) has room, or had room for an earlier message of the batch.
+// enters reports whether the batch may submit to a group. That is allowed if the group's window (its
+// limit of dead letters in flight) has room, or had room for an earlier message of the batch.
 // REQUIRES: Worker.mu held.
 func (b *batch) enters(g *groupWindow) bool {
 	if slices.Contains(b.entered, g) {

@@ -20,7 +20,7 @@ type Source interface {
 	Cluster() httpapi.Cluster
 	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters start at
 	// zero when this broker becomes leader. Without that reset, a rate would spike when the broker
-	// regains leadership. The caller must not export the Counters of a Stale queue.
+	// regains leadership. The caller must not export the Counters of a queue whose Stale flag is set.
 	LedQueues() []httpapi.Queue
 	// QueueNames returns the names of all queues, sorted by vhost and name. The list is shared and
 	// must not be modified.
@@ -48,7 +48,8 @@ type snapshot struct {
 	connections func() []connection
 }
 
-// newSnapshot returns a snapshot with the queues and exchanges of the given vhosts, or of all vhosts.
+// newSnapshot returns a snapshot with the queues and exchanges of the given vhosts. An empty list
+// selects all vhosts.
 func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 	unwanted := func(vhost string) bool { return len(vhosts) > 0 && !slices.Contains(vhosts, vhost) }
 	return &snapshot{

@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// The clock advances one second per step. Wall clocks may be wrong; the last entry's time is known
-// from the log.
+// Time advances by one second per step of the test. A broker's wall clock may be wrong, but the time
+// of the last entry is known from the log.
 func TestGroupClockFollowsElapsedTime(t *testing.T) {
 	const hour = 3600
 	for _, c := range []struct {
 		name string
 		wall int64   // the wall clock at the start, in seconds
 		last int64   // the last entry's time in the log
-		sets []int64 // times of the entries from a leader, one a second
-		want int64   // the group's time when this broker leads, a second later
+		sets []int64 // times in the entries that arrive from a leader, one entry per second
+		want int64   // the group's time one second later, when this broker is the leader
 	}{
 		{"all brokers were stopped for an hour", 2 * hour, hour, nil, 2*hour + 1},
 		{"all brokers were stopped, and the wall clock is behind", hour, 2 * hour, nil, 2 * hour},
 		{"a mirror whose wall clock is ahead", 9 * hour, hour, []int64{hour, hour + 1}, hour + 2},
 		{"a mirror whose wall clock is behind", 0, hour, []int64{hour}, hour + 1},
-		{"the newest entry was late", 0, hour, []int64{hour, hour + 1, hour}, hour + 3},
+		{"the newest entry arrived late", 0, hour, []int64{hour, hour + 1, hour}, hour + 3},
 		{"an earlier leader's clock was ahead", hour, hour, []int64{hour, 3 * hour}, 3*hour + 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -20,7 +20,7 @@ func (p *peerUnderTest) asksToDelete(c conditions) *[]error {
 	return answers
 }
 
-// No consume is confirmed while the queue's deletion is pending.
+// The leader answers no basic.consume while the queue's deletion is pending.
 func TestConsumersWaitForADeletion(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -103,7 +103,7 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 }
 
 // Regression: a new leader acted before other brokers had reported their clients. It deleted a queue
-// of those clients as unused, and a purge removed their unacked messages.
+// as unused although those clients consumed from it, and a purge removed their unacked messages.
 func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, 1})
@@ -126,8 +126,8 @@ func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	b2.expect("1r 2r")
 }
 
-// Regression: the leader held a deletion until the queue's dead letters had arrived, long after the
-// client was told that the deletion had failed.
+// Regression: the leader delayed a deletion until the queue's dead letters had arrived. It then deleted
+// the queue, long after the client had been told that the deletion had failed.
 func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}

@@ -12,7 +12,7 @@ type proposal struct {
 type proposals struct {
 	list    []proposal
 	applied int // list[:applied] are applied
-	checked int // list[:checked] were confirmed early (weak quorum), or need no confirm before the commit
+	checked int // list[:checked] were confirmed before their commit (see Loop.confirm), or need no such confirm
 }
 
 func (p *proposals) len() int { return len(p.list) - p.applied }
@@ -37,8 +37,8 @@ func (p *proposals) removeNext() {
 }
 
 // Complete reports the outcome of an applied submission to its submitter. It does nothing unless
-// the submission is this loop's oldest proposal. Entries are applied in order, so any other
-// submission is from an earlier leader or is a duplicate.
+// the submission is this loop's oldest proposal. Entries are applied in the order in which they were
+// proposed, so any other submission is from an earlier leader or is a duplicate.
 func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 	if l.proposals.len() == 0 {
 		return
@@ -62,8 +62,8 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 
 // confirm confirms the submissions whose quorum is reached. A weak quorum needs fewer copies than a
 // commit, so a submission with a weak quorum is confirmed before the commit. Other submissions are
-// confirmed after the commit. While a barrier is pending, no submission is confirmed early, since a
-// newer leader may not have it.
+// confirmed after the commit. While a barrier (a check that this broker still leads) is pending, no
+// submission is confirmed early, because a newer leader may not have that submission.
 func (l *Loop) confirm() {
 	p := &l.proposals
 	for p.checked < len(p.list) && !l.BarrierPending() {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// joinAgain rejoins a broker with a new data directory.
+// joinAgain makes a broker join the cluster again, with a new data directory.
 func joinAgain(c *bt.Cluster, name string) {
 	c.T.Helper()
 	config := c.Configs[name]

@@ -1,4 +1,4 @@
-// Package api is the commands' client of the HTTP API. It tries the brokers of --api in turn, and
+// Package api is the HTTP API client that the commands use. It tries the brokers of --api in turn, and
 // returns errors that carry an exit code.
 package api
 
@@ -86,8 +86,8 @@ var ErrCutOff = errors.New("it can't reach a majority of the brokers")
 
 // TryEach calls fn for each broker in the --api list in turn, until a broker is reached. A broker
 // that doesn't answer a health probe is moved to the end of the list before fn sends it anything.
-// If fn tried that broker first, the broker would use up the timeout, and might execute the request
-// later.
+// Otherwise a request to that broker would use up the whole timeout, and the broker might still
+// execute the request later.
 func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
 	var errs []error
 	code, hint := exit.Connect, ""
@@ -185,9 +185,9 @@ func New(address string) (*Client, error) {
 // othersWait is how long AskAll waits for responses.
 const othersWait = 2 * time.Second
 
-// AskAll fetches an API path from all brokers of a comma-separated list in parallel. A broker that
-// fails yields a zero value. If the list has only one broker, AskAll returns nil, because the caller
-// has already asked that broker.
+// AskAll fetches an API path from all brokers of a comma-separated list in parallel. If a request
+// fails, its result is the zero value. If the list has only one broker, AskAll returns nil, because
+// the caller has already asked that broker.
 func AskAll[T any](ctx context.Context, list, path string) []T {
 	ctx, cancel := context.WithTimeout(ctx, othersWait)
 	defer cancel()
@@ -266,7 +266,8 @@ func (a *Client) DoRaw(ctx context.Context, method, path string, sent io.Reader,
 	return a.StatusError(path, answer, text)
 }
 
-// Send sends a request and returns the response. size is the length of the body, or 0 if unknown.
+// Send sends a request and returns the response. The last argument is the length of the body, or 0 if
+// the length is unknown.
 func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, size int64) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(a.base.String(), "/")+"/api/"+path, sent)
 	if err != nil {
@@ -302,7 +303,8 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 }
 
 // Decode parses a response or a part of one. It skips fields of an unexpected type, which RabbitMQ
-// may send. For example, while a consumer is being cancelled, RabbitMQ sends [] as its channel.
+// may send. For example, while a consumer is being cancelled, RabbitMQ sends [] instead of an object
+// for the consumer's channel.
 func Decode(text []byte, v any) error {
 	err := json.Unmarshal(text, v) // After a type error, Unmarshal still decodes the other fields.
 	var mistyped *json.UnmarshalTypeError

@@ -36,8 +36,8 @@ func Run(t *testing.T, stdin string, args ...string) Result {
 	return Result{code, stdout.String(), stderr.String()}
 }
 
-// Want fails the test if the exit code differs, or a text is missing from
-// standard error.
+// Want fails the test if the exit code is not the given one, or if one of the given texts is missing
+// from standard error.
 func (r Result) Want(t *testing.T, code int, texts ...string) Result {
 	t.Helper()
 	if r.Code != code {
@@ -51,7 +51,7 @@ func (r Result) Want(t *testing.T, code int, texts ...string) Result {
 	return r
 }
 
-// WantOut fails the test if standard output differs.
+// WantOut fails the test if standard output differs from the given text.
 func (r Result) WantOut(t *testing.T, stdout string) {
 	t.Helper()
 	if r.Stdout != stdout {
@@ -97,7 +97,7 @@ func (w *Watched) WaitFor(t *testing.T, part string) string {
 	return w.WaitForCount(t, part, min(len(part), 1))
 }
 
-// WaitForCount waits until the given text occurs count times in the output. It returns all output.
+// WaitForCount waits until the text occurs the given number of times in the output. It returns all output.
 func (w *Watched) WaitForCount(t *testing.T, part string, count int) string {
 	t.Helper()
 	text := w.Await(part, count)
@@ -207,7 +207,7 @@ func Main(m *testing.M, main func(version string) int, program Program) {
 }
 
 // sharedFlag lets concurrent commands use one global flag. BoolFlag.Apply writes to the flag, so
-// sharedFlag calls it on a copy.
+// sharedFlag calls that method on a copy of the flag.
 type sharedFlag struct{ *cli.BoolFlag }
 
 // Apply implements cli.Flag.

@@ -86,7 +86,7 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 		[]string{"VHOST", "NAME", "TYPE", "STATE", "READY", "UNACKED", "SIZE", "CONSUMERS", "PUBLISH/S", "DELIVER/S", "ACK/S", "LEADER"}, rows)
 }
 
-// rateCell prints a rate for a table, or a dash if it is unknown.
+// rateCell formats a rate for a table. It returns a dash if the rate is unknown.
 func rateCell(r httpapi.Rate) string {
 	if !r.Known() {
 		return "-"

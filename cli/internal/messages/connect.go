@@ -24,8 +24,8 @@ import (
 // DefaultURL is the default of --url.
 const DefaultURL = "amqp://guest:guest@127.0.0.1:5672/"
 
-// closeTimeout is how long a connection may still write after the command is interrupted. It is long
-// enough to send acks, but keeps a blocked broker from hanging the command.
+// closeTimeout is how long a connection may still write after the command is interrupted. That is long
+// enough to send acks, and short enough that a blocked broker can't make the command hang.
 const closeTimeout = 5 * time.Second
 
 // amqpFlags are the flags of every command that speaks AMQP.
@@ -55,9 +55,9 @@ type session struct {
 	}
 }
 
-// connect opens a session with the first broker of --url that accepts it. After a refused login it
-// tries the remaining brokers until a second one refuses. One refusal does not prove that the login
-// is wrong, because a dying broker closes the socket in the same way as one that refuses a login.
+// connect opens a session with the first broker of --url that accepts it. If a broker refuses the
+// login, connect tries the remaining brokers until a second broker refuses. One refusal does not prove
+// that the login is wrong: a dying broker closes the socket just like a broker that refuses a login.
 func connect(c *cli.Context) (*session, error) {
 	if err := checkNames(c); err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (s *session) abort(d time.Duration) {
 	s.raw.Lock()
 	defer s.raw.Unlock()
 	if s.raw.conn != nil {
-		_ = s.raw.conn.SetWriteDeadline(time.Now().Add(d)) // Fails only if closed.
+		_ = s.raw.conn.SetWriteDeadline(time.Now().Add(d)) // This fails only if the socket is closed.
 	}
 }
 
@@ -181,8 +181,9 @@ func withSession(c *cli.Context, fn func(*session) error) error {
 }
 
 // withClient runs fn with an SDK client, and closes the client afterwards. If the client loses its
-// broker, it reconnects to another broker of --url. The client has one connection per role.
-// withClient prints the state changes of the given role's connection to standard error.
+// broker, it reconnects to another broker of --url. The client has one connection for each role
+// (publishing or consuming). withClient prints the state changes of the given role's connection to
+// standard error.
 func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error) error {
 	host, _ := os.Hostname() // The host name is only informative.
 	connected, err := client.Dial(c.Context, c.String("url"), client.Config{

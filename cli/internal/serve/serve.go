@@ -121,7 +121,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			running = false
 		}
 	}
-	if !errors.Is(failed, broker.ErrNewcomer) { // A newcomer restarts in this process, but after STOPPING systemd expects the process to exit.
+	if !errors.Is(failed, broker.ErrNewcomer) { // A new member restarts within this process. If told STOPPING, systemd would expect the process to exit.
 		systemd.stopping(c.Duration("stop-timeout"))
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))
@@ -178,7 +178,7 @@ func diskHint(err error) string {
 	return ""
 }
 
-// startProfiler serves Go's profiler at address, unless address is empty or "-". The returned
+// startProfiler serves Go's profiler at the given address, unless that is empty or "-". The returned
 // function stops the profiler and waits for it.
 func startProfiler(address string, logger *slog.Logger) (stop func(), err error) {
 	if address == "" || address == "-" {

@@ -34,7 +34,7 @@ func TestABindingIsFoundByItsKeyEncodedOnceOrTwice(t *testing.T) {
 	}
 }
 
-// BenchmarkBindings queries a broker with 100,000 bindings of 100 queues.
+// BenchmarkBindings queries a broker that has 100 queues with 1,000 bindings each.
 func BenchmarkBindings(b *testing.B) {
 	a := start(b)
 	conn, err := amqp.Dial(a.amqp)

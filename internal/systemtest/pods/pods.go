@@ -22,7 +22,7 @@ type Pod struct {
 	// Args are the arguments after the program's name. Env holds the variables, as NAME=VALUE.
 	Args, Env []string
 	// User and Group are the ids that the pod runs as. Data is the only directory that the pod can
-	// write to; the pod gets that access through Group.
+	// write to; the pod's group id gives it that access.
 	User, Group int
 	Data        string
 	// Service is part of each pod's DNS name: NAME.SERVICE.NAMESPACE.svc.cluster.local.
@@ -113,7 +113,7 @@ func (s *statefulSet) pods(namespace string, secrets map[string]string) ([]Pod, 
 	return pods, nil
 }
 
-// start expands the container's variables and arguments. A variable may refer to earlier ones.
+// start expands the container's variables and arguments. A variable may refer to earlier variables.
 func (p *Pod) start(c container, sources map[string]string) error {
 	known := map[string]string{}
 	for _, v := range c.Env {

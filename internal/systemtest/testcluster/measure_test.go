@@ -13,7 +13,7 @@ import (
 type measured struct {
 	name   string
 	fault  Fault
-	leader bool // the fault hits the leader if set, else a mirror
+	leader bool // true if the fault hits the leader, false if it hits a mirror
 	lasts  time.Duration
 }
 
@@ -35,13 +35,13 @@ func measurements() []measured {
 }
 
 // TestMeasureStandStills prints, for each fault, the longest time for which a client of a healthy
-// broker got no confirm or no message. It prints the median and the worst of as many runs as the flag
-// -measure says. The column "disk alone" is the same figure for a probe that writes and syncs 4 KiB on
-// the same disk; it shows the stalls that the machine caused. The test fails on lost or duplicated
-// messages, but never because of timings.
+// broker got no confirm or no message. The flag -measure sets the number of runs, and the test prints
+// the median and the worst result. The column "disk alone" shows the longest stall of a probe that
+// writes and syncs 4 KiB on the same disk. Such stalls are caused by the machine. The test fails on
+// lost or duplicated messages, but never because of timings.
 func TestMeasureStandStills(t *testing.T) {
 	if *measure == 0 {
-		t.Skip("skipped: measures with -measure N")
+		t.Skip("skipped: run this measurement with -measure N")
 	}
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
