@@ -7,7 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// What is a description of the scenario, for help texts and reports.
+	// This text describes the scenario, for help texts and reports.
 	What string
 }
 

@@ -3,6 +3,7 @@ package log
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,7 +45,17 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 		}
 		return nil
 	})
-	passThrough(t, l, 1, 1000)
+	compactionIsDue := func() bool {
+		l.mu.RLock()
+		defer l.mu.RUnlock()
+		return l.mu.catalog.due(l.options.SlackBytes)
+	}
+	for first := uint64(1); first <= 1000; first += 20 {
+		passThrough(t, l, first, first+19)
+		for compactionIsDue() { // A compactor that lags drops many segments at once, and can't keep them all.
+			runtime.Gosched()
+		}
+	}
 	if n := len(spareFiles(t, dir)); n > maxSpares {
 		t.Errorf("there are %d spare files, want at most maxSpares", n)
 	}
@@ -52,7 +63,6 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	if n := l.Stats().Compactions; n < uint64(reused) {
 		t.Errorf("Stats counts %d dropped segments, fewer than the %d that were reused", n, reused)
 	}
-	// A compactor that lags drops many segments at once, and can't keep them all as spares.
 	if segments := 1000 * 330 / small; reused < segments/2 {
 		t.Errorf("%d of %d segments reuse a file, want at least half; %d were removed", reused, segments, dropped)
 	}

@@ -11,7 +11,7 @@ import (
 // compared with each of the others.
 type Comparison struct {
 	Scenario string
-	// What is a description of the scenario.
+	// This text describes the scenario.
 	What    string
 	Reports [][]Report
 }
