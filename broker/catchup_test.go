@@ -98,7 +98,8 @@ func (c *catchupTest) miss() (missed uint64) {
 	return missed
 }
 
-// wait publishes messages that stay in their queue.
+// wait publishes n messages to the queue "waiting", where they stay unconsumed as a backlog. It appends
+// their bodies to c.waiting.
 func (c *catchupTest) wait(n, size int) {
 	c.T.Helper()
 	first := len(c.waiting)

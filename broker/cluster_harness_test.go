@@ -92,7 +92,7 @@ func (c *testCluster) cut(name string) {
 	}
 }
 
-// dropRaftFrom makes the listed brokers drop all raft messages from the broker in the first argument.
+// dropRaftFrom makes the brokers in names drop all raft messages from one sender.
 // They still see that the sender is alive.
 func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	for _, name := range names {
@@ -107,8 +107,8 @@ func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	}
 }
 
-// applied waits until the listed brokers have applied as many entries of group g as the broker in the
-// second argument.
+// applied waits until the brokers in names have applied as many entries of group g as the reference
+// broker (from).
 func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	c.T.Helper()
 	index := c.Brokers[from].Groups().Get(g).Applied()
@@ -158,7 +158,7 @@ func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	}
 }
 
-// moveQueue asks the broker in the first argument to relocate a queue, and waits until the former
+// moveQueue asks the given broker to relocate a queue, and waits until the former
 // group has dropped the queue.
 func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()

@@ -44,7 +44,7 @@ type simAppend struct {
 	group   entry.GroupID
 	entries []replicate.Entry
 	state   *replicate.HardState
-	// refill is true if the entries belong to an incoming checkpoint. The second flag is true if a
+	// refill is true if the entries belong to an incoming checkpoint. waits is true if a
 	// background goroutine waits for the append, and so must be notified of a crash.
 	refill, waits bool
 	done          func(error)

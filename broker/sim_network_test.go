@@ -177,7 +177,7 @@ func (b *simBackbone) hello() {
 	}
 }
 
-// hearsHello handles a hello. The second argument is this broker's epoch as the sender knows it.
+// hearsHello handles a hello. heard is this broker's epoch as the sender knows it.
 func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	p, name := b.p, from.of.name
 	if place, reached := b.places[name]; !reached || place != from.backbone.places[name] || p.heard[name] > from.epoch {

@@ -25,7 +25,7 @@ type simPlan struct {
 	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
 	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
-	// that a link is full and refuses a message. The last field is the longest delay of a message.
+	// that a link is full and refuses a message. slow is the longest delay of a message.
 	drop, lose, full int
 	slow             time.Duration
 

@@ -88,13 +88,13 @@ type simulation struct {
 	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
 	processor    simProcessor
 	posted       simPosts
-	// The first flag below is true once no more faults are injected. The second is true once clients
+	// calm is true once no more faults are injected. ending is true once clients
 	// start no new work.
 	calm, ending, populated, over bool
 	// lull is the time until which clients stay idle, so that groups become quiescent.
 	lull time.Duration
-	// The first time below is when running brokers last lost contact; such a loss allows
-	// redeliveries. The second is when a broker was last paused.
+	// troubled is when running brokers last lost contact; such a loss allows redeliveries. paused is
+	// when a broker was last paused.
 	troubled, paused time.Duration
 
 	publishers, channels uint64 // counters for client names

@@ -56,7 +56,7 @@ type Mirror struct {
 // voter is this broker's view of one voter, which may be this broker itself.
 type voter struct {
 	name string
-	// The first flag is true if the backbone reaches the voter. The second is true if the voter has
+	// up is true if the backbone reaches the voter. stopping is true if the voter has
 	// begun to shut down since it came up. A stopping voter would hand over any leadership at once.
 	up, stopping bool
 

@@ -41,7 +41,7 @@ func (e *Elector) LastBeat() (leader string, beat Beat, heard time.Time) {
 	return e.leader.name, beat, e.leader.silentSince
 }
 
-// Resume ends quiescence. The second argument is when the leader was last heard. Call Resume before
+// Resume ends quiescence. heard is when the leader was last heard. Call Resume before
 // any other input.
 func (e *Elector) Resume(now, heard time.Time) {
 	e.lastInput = now

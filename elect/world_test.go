@@ -47,7 +47,7 @@ type world struct {
 	leaders   map[uint64]int // term → node
 	// confirmed holds the entries that were confirmed to clients, by index.
 	confirmed map[uint64]confirmation
-	// The first field counts unclean promotions, and the second is the term of the latest one. After
+	// unclean counts unclean promotions, and uncleanTerm is the term of the latest one. After
 	// an unclean promotion, entries that leaders of earlier terms confirmed may be lost.
 	unclean     int
 	uncleanTerm uint64
@@ -98,8 +98,8 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// A fence makes a node refuse leaders below a term. The first field is the requested fence term,
-	// and the second is the fence term that is on disk.
+	// A fence makes a node refuse leaders below a term. fenced is the requested fence term, and kept
+	// is the fence term that is on disk.
 	fenced, kept uint64
 	// This is the last term in which the node transferred leadership.
 	handed uint64
@@ -234,8 +234,7 @@ func (w *world) start(n *node) {
 	}
 }
 
-// tell schedules a PeerUp or PeerDown for n after a random delay. The last argument is the longest
-// possible delay.
+// tell schedules a PeerUp or PeerDown for n after a random delay of up to the given duration.
 func (w *world) tell(n *node, name string, up bool, within time.Duration) {
 	n.down = append(n.down, notice{w.now.Add(w.between([2]time.Duration{0, within})), name, up})
 }

@@ -37,7 +37,7 @@ var failures = map[string]func(step, path string) bool{
 	},
 }
 
-// stoppedBy creates a log and stops it by making a step fail. The second result is the index of the
+// stoppedBy creates a log and stops it by making a step fail. It also returns the index of the
 // last entry that was acknowledged.
 func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last uint64) {
 	t.Helper()

@@ -16,7 +16,7 @@ const (
 	filePerms os.FileMode = 0o640
 )
 
-// The interface "files" has every operation that makes data durable or removes data, so that tests
+// files abstracts every operation that makes data durable or removes data, so that tests
 // can simulate a crash between any two operations.
 type files interface {
 	sync(f *os.File) error    // fdatasync

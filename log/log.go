@@ -120,17 +120,17 @@ func (l *Log) Append(a Append) {
 	}
 }
 
-// Pending lets the caller detect a hung disk. A stall is a time in which the writer has work but makes
-// no progress. Pending returns when the current stall began, the longest stall of the last few seconds
-// (capped at 1 s), and whether the writer has work. If the current stall is only slightly longer than
-// the longest recent stall, the disk is slow, not hung. Only queued appends count as work, not calls
-// that are blocked in Append. Pending never waits for I/O.
+// Pending lets the caller detect a hung disk. A stall is a time in which the writer has work but
+// makes no progress. ok reports whether the writer has work, and since is when the current stall
+// began. slowest is the longest stall of the last few seconds, capped at 1 s. If the current stall
+// is only slightly longer than the longest recent stall, the disk is slow, not hung. Only queued
+// appends count as work, not calls that are blocked in Append. Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor (see Log.Floor).
-// This range is replayed after a restart. If there is no such entry, the second result is the floor,
-// and the first result has the next index. The third result is false for a group that the log does
-// not know. Entries are included as soon as they are written.
+// This range is replayed after a restart. If there is no such entry, last is the floor, and
+// first.Index is last.Index+1. ok is false for a group that the log does not know. Entries are
+// included as soon as they are written.
 func (l *Log) Bounds(id entry.GroupID) (first, last entry.Position, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -250,7 +250,7 @@ type player struct {
 	files  *disk
 	o      Options
 
-	// done is the model as of the last finished append. The next field holds the later writes, which
+	// done is the model as of the last finished append. pending holds the later writes, which
 	// are still in flight. files.mu guards both fields, since the crash hook reads them.
 	done    *model
 	pending []write

@@ -142,8 +142,9 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 }
 
 // The power fails after a segment was started in a spare file, but before the file's rename is durable.
-// So the file reappears under its spare name. The file holds stale records of a segment that the next
-// process will create again.
+// So the file reappears under its spare name. It still holds that segment's records. After the restart,
+// the log starts a segment with the same name, in which these old records would be valid. So Open must
+// discard the file.
 func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))

@@ -188,8 +188,8 @@ func (r *recovery) removeDroppedSegments() (bool, error) {
 }
 
 // unlinkSegments removes dropped segments, oldest first, and then their side indexes. A power
-// failure may undo some of the removals and not others. That is harmless, because a kindFront record
-// lists the segments as dropped, so Open removes them again.
+// failure may undo some of the removals and not others. That is harmless, because a kindFront
+// record says where the log begins, and Open removes all earlier segments again.
 func unlinkSegments(files files, dir, indexDir string, segments []*segment) error {
 	for _, s := range segments {
 		if err := files.remove(s.path); err != nil {

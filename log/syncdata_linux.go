@@ -155,7 +155,7 @@ func (a *aioContext) probe() error {
 	return nil
 }
 
-// sync syncs a file and waits for the outcome. The first result is false if the sync could not
+// sync syncs a file and waits for the outcome. ended is false if the sync could not
 // start.
 func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false

@@ -82,7 +82,7 @@ func (q *queueState) number() uint64 {
 }
 
 // AppendAdopt appends the op with which another group takes over a queue. It returns false if the
-// queue does not exist. The caller picks the last argument at random (see queueState.number). The
+// queue does not exist. The caller picks the number at random (see queueState.number). The
 // op captures the queue's current state, so publishes must be held back until the other group has
 // the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
@@ -132,10 +132,10 @@ func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelive
 const RelocationPriority = math.MinInt32
 
 // AppendDepart appends the op Depart, which says that the queue's ready messages are about to be
-// copied to its next group. From then on only a consumer with RelocationPriority gets these messages,
-// and none of them expires or is dropped in this group. Without this rule, a message could be
-// dead-lettered in both groups, because a later leader can't tell which messages were copied. For the
-// last argument, see AppendAbandon. Brokers understand the op from format level 2 on.
+// copied to its next group. From then on only a consumer with RelocationPriority gets these
+// messages, and none of them expires or is dropped in this group. Without this rule, a message
+// could be dead-lettered in both groups, because a later leader can't tell which messages were
+// copied. For the number, see AppendAbandon. Brokers understand the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }
@@ -150,9 +150,9 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 // reached this group.
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
-// AppendAbandon appends the removal of a queue that was relocated to another group. The last argument
-// must match queueState.number. If the queue has meanwhile been relocated back to this group, it has
-// a different number and the op does nothing.
+// AppendAbandon appends the removal of a queue that was relocated to another group. The number must
+// match queueState.number. If the queue has meanwhile been relocated back to this group, it has a
+// different number and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
@@ -227,8 +227,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	}
 }
 
-// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The second
-// result is false if the publish's sequence number is too old to check.
+// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. known is
+// false if the publish's sequence number is too old to check.
 func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true
@@ -286,7 +286,7 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// The method "arrived" handles fx.Relocated and fx.Arrived. A relocated message may have a lower id
+// arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id
 // than messages that were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Relocated {

@@ -9,11 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fill enqueues n messages of 32 bytes, spread over the queues. The last argument is the number of
+// fill enqueues n messages of 32 bytes, spread over the queues. size is the number of
 // messages per log entry.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
-// fillRanked is like fill, but cycles through the priorities from 0 to its last argument.
+// fillRanked is like fill, but cycles through the priorities from 0 to highest.
 func fillRanked(m *Machine, queues, n, size int, highest uint8) {
 	var fx Effects
 	var ops, payload []byte

@@ -82,7 +82,7 @@ func (k Kind) String() string {
 	return "invalid"
 }
 
-// AppendBatch appends the head of a batch whose submissions follow. The second argument is the
+// AppendBatch appends the head of a batch whose submissions follow. now is the
 // leader's time in Unix nanoseconds.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))

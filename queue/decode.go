@@ -44,8 +44,8 @@ type Op struct {
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: the target queues' ids, 8 bytes each
-	// The first field is the producer key of an enqueue that has a Sequence: see splitProducer. The
-	// second is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
+	// producer is the producer key of an enqueue that has a Sequence: see splitProducer. withoutUser
+	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 }
 
@@ -57,8 +57,8 @@ func (o *Op) QueueAt(i int) entry.QueueID {
 	return entry.QueueID(binary.LittleEndian.Uint64(o.queues[8*i:]))
 }
 
-// Producer returns the producer of an enqueue that has a Sequence. The last result is nil if the
-// producer has no user.
+// Producer returns the producer of an enqueue that has a Sequence. The user is nil if the producer
+// has none.
 func (o *Op) Producer() (vhost, producer, user []byte) { return splitProducer(o.producer) }
 
 // Settings decodes the settings of a Create.

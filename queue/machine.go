@@ -62,7 +62,7 @@ type queueState struct {
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // the queue may hold dropped messages, even if its settings have changed since they were dropped
 	departed bool     // see AppendDepart
-	// deaths records why each dead message died, by message id. It is nil while there are none.
+	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received receivedLetters
 }
@@ -175,7 +175,7 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 func (m *Machine) Queues() []entry.QueueID { return slices.Sorted(maps.Keys(m.queues)) }
 
 // Session returns the sequence number of a session's last submission, and the time of the batch
-// that contained the submission. The last result is false if the session is unknown.
+// that contained the submission. ok is false if the session is unknown.
 func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) {
 	s := m.sessions[id]
 	if s == nil {

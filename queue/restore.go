@@ -163,7 +163,7 @@ func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 	q.capacity = in.atMost(math.MaxUint32)
 }
 
-// restore reads the refusals of a session. The last argument is the sequence number of the session's
+// restore reads the refusals of a session. seq is the sequence number of the session's
 // last submission.
 func (r *refusals) restore(in *blockReader, seq uint64) {
 	r.floor = in.uvarint()
@@ -232,7 +232,7 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
 // readTable decodes the output of tableImage.append into an empty table. It rejects a key for which
-// the first callback returns false.
+// the function known returns false.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)

@@ -54,9 +54,9 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 
 // Resume lifts the suspension of channels whose gateway has reconnected, and resends lost deliveries.
 //
-// The first callback reports whether a channel received a message. Pass nil if no delivery was lost.
+// has(channel, queue, id) reports whether a channel received a message. It is nil if none was lost.
 //
-// The second callback is called for each lost delivery, in queue order. It must not call the
+// resend is called for each lost delivery, in queue order. It must not call the
 // dispatcher.
 //
 // Resume returns the lost deliveries of consumers that have detached in the meantime, sorted by queue.
@@ -129,7 +129,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 	return requeued
 }
 
-// Resend rebuilds a no-ack delivery that was lost in transit. The second result is false if the
+// Resend rebuilds a no-ack delivery that was lost in transit. ok is false if the
 // message or the consumer is gone.
 func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery Delivery, ok bool) {
 	c := d.consumers[id]

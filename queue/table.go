@@ -292,7 +292,7 @@ func (t *table[V]) delete(key uint64) {
 // must not change the table. The cost is O(chunks touched).
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
-	i, emptied := start, start // the second variable is the index after the last emptied chunk
+	i, emptied := start, start // emptied is the index after the last emptied chunk
 	cut := -1                  // the index of the first chunk that became empty
 	for ; i < len(t.chunks) && t.chunks[i].base <= last; i++ {
 		if t.chunks[i].end() < first {

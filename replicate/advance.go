@@ -20,8 +20,8 @@ type Apply func(term, index uint64, payload []byte) error
 // states to the log, and applies committed entries. The Node's owner calls Advance after each call
 // of another method, or after several such calls.
 //
-// The first result is true if Advance stopped after applying Config.MaxApply bytes, so that the owner
-// can handle ticks and messages first. If the result is false, any remaining work waits for the log,
+// Advance returns more = true if it stopped after applying Config.MaxApply bytes, so that the owner
+// can handle ticks and messages first. Otherwise any remaining work waits for the log,
 // another member or a tick. If the callback returns an error, the Node fails.
 //
 // REQUIRES: the callback calls no method of the Node except SendCommits.

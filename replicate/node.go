@@ -51,8 +51,8 @@ type Node struct {
 	hardState HardState
 
 	applied entry.Position
-	// The first field counts the payload bytes that were proposed since this member became leader, and
-	// are not yet applied. The second counts the proposed entries that are not yet handed to the log.
+	// uncommitted counts the payload bytes that were proposed since this member became leader, and
+	// are not yet applied. proposed counts the proposed entries that are not yet handed to the log.
 	uncommitted uint64
 	proposed    uint64
 
@@ -62,7 +62,7 @@ type Node struct {
 	writes  writeQueue
 	outbox  []*raftpb.Message
 	lastAck ack
-	// delayedAppends holds the delayed append of each mirror. The slice below it holds the appends that
+	// delayedAppends holds the delayed append of each mirror. released holds the appends that
 	// are no longer delayed and go out with the next send. See commit_piggyback.go and lazy_append.go.
 	delayedAppends map[uint64]*raftpb.Message
 	released       []*raftpb.Message
@@ -76,7 +76,7 @@ type Node struct {
 	lastTickCommit uint64 // the commit index at the last tick
 	sizes          sizes
 
-	// The first field is the number of the write that replaces the log with a checkpoint, or 0.
+	// installing is the number of the write that replaces the log with a checkpoint, or 0.
 	// queuedWrites holds later writes, which go to the log once that write is durable.
 	// readies holds the Ready values that were taken from raft and are not handled yet.
 	installing   uint64
@@ -104,8 +104,8 @@ type Node struct {
 	readConfirmed, readAsked uint64
 	// transferred is true if TransferLeader was called since this member became leader.
 	transferred bool
-	// These fields are reused to avoid allocations. The method Idle uses the first field, and the method
-	// Match uses the other two.
+	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
+	// n.collect.
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
@@ -244,7 +244,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	return err
 }
 
-// Checkpointed records that the log's floor (the position up to which entries are no longer kept) was
+// Checkpointed records that the log's floor (the position of its checkpoint) was
 // raised to the given position. Entries below the floor are no longer sent to mirrors.
 //
 // REQUIRES: the entry at that position was applied.

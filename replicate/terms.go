@@ -50,7 +50,7 @@ func (t *terms) end() entry.Position {
 	return entry.Position{Term: t.runs[len(t.runs)-1].Term, Index: t.last}
 }
 
-// The method "at" returns the term of the entry at an index.
+// at returns the term of the entry at an index.
 //
 // REQUIRES: floor <= index <= last.
 func (t *terms) at(index uint64) uint64 {

@@ -10,7 +10,7 @@ type writeQueue struct {
 	head  int
 	// writeQueue.next is the number of the newest write that was ever pushed, or 0 if there was none.
 	next uint64
-	// The next two fields are sums over the writes in the queue.
+	// entries and bytes are sums over the writes in the queue.
 	entries int
 	bytes   uint64
 }

@@ -164,7 +164,7 @@ func (d *decoder) finish(id MethodID) error {
 	return nil
 }
 
-// bit returns an octet in which only bit n is 1, or 0 if the first argument is false.
+// bit returns 1<<n if set is true, and 0 otherwise.
 func bit(set bool, n uint) byte {
 	if set {
 		return 1 << n

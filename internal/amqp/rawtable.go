@@ -13,7 +13,7 @@ type RawField struct {
 	Bytes []byte
 }
 
-// Lookup returns the first entry with the key. The second result is false if there is no such entry,
+// Lookup returns the first entry with the key. ok is false if there is no such entry,
 // or if an earlier entry is malformed.
 func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	for b := []byte(t); len(b) > 0; {
@@ -29,7 +29,7 @@ func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	return RawField{}, false
 }
 
-// Cut returns the first entry and the rest of the table, for iteration. The last result is false if
+// Cut returns the first entry and the rest of the table, for iteration. ok is false if
 // the table is empty or the entry is malformed.
 func (t RawTable) Cut() (key []byte, f RawField, rest RawTable, ok bool) {
 	key, kind, value, after, ok := cutEntry(t)

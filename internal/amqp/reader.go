@@ -221,7 +221,7 @@ func (r *Reader) stop(err error) error {
 }
 
 // readSpace returns the non-empty space for the next read, in a buffer whose tier is at least r.tier.
-// If the argument is true, the caller expects few bytes or a long wait, and gets the smallest buffer
+// If brief is set, the caller expects few bytes or a long wait, and gets the smallest buffer
 // instead. But a partial frame that is too long for the smallest buffer stays where it is. Without
 // this exception, a peer that sends byte by byte would cause a copy back and forth for each byte.
 func (r *Reader) readSpace(brief bool) []byte {

@@ -101,8 +101,8 @@ func (c *conn) receive(frame []byte) {
 	c.receiveFrame(frame, noDetour)
 }
 
-// receiveFrame is like conn.receive but does not check whether the backbone is closed. The last
-// argument is the broker that relayed the frame, or noDetour.
+// receiveFrame is like conn.receive but does not check whether the backbone is closed. via is the
+// broker that relayed the frame, or noDetour.
 func (c *conn) receiveFrame(b []byte, via uint8) {
 	h, rest, err := parseHead(b)
 	if err != nil || h.sender == c.b.self {

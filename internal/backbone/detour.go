@@ -53,8 +53,8 @@ func newPath(now time.Time) *peerPath {
 	return &peerPath{mutual: now.Add(firstDetourAfter - detourAfter), via: noDetour}
 }
 
-// hello records a hello from the peer. The second argument is the broker that relayed the hello, or
-// noDetour. The third argument is true if the peer hears this broker directly.
+// hello records a hello from the peer. via is the broker that relayed the hello, or noDetour.
+// hearsUs is true if the peer hears this broker directly.
 func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {
@@ -194,8 +194,8 @@ func (c *conn) publishOnDetours(i item, set uint64) item {
 	return i
 }
 
-// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. The last
-// argument is the whole frame, including its head.
+// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. whole is the
+// entire frame, including its head.
 func (c *conn) receiveOnDetour(h head, rest, whole []byte) {
 	if len(rest) < detourSize || rest[0] >= maxBrokers || rest[1] >= maxBrokers {
 		c.b.malformed(c.class, h.sender)

@@ -115,7 +115,7 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 
 // awaitArrival waits until the receiver has the given total of messages. On a busy machine the path
 // may change again, and some messages may be lost. The sender r then sees LinkBroken and sends
-// replacements. The last argument is the number of LinkBroken calls before the messages were sent.
+// replacements. broken is the number of LinkBroken calls before the messages were sent.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name

@@ -104,7 +104,7 @@ func (l *local) run(r *bufio.Reader) {
 				return
 			case <-wait.C:
 			}
-			r, _ = l.dial() // The server logs any failure, and the loop tries again.
+			r, _ = l.dial() // If the dial fails, the loop tries again.
 		}
 	}
 }
@@ -231,7 +231,7 @@ func payloadSize(rest []byte) (int, error) {
 	return size, nil
 }
 
-// message handles a MSG that carries a frame. The last argument is the remainder of the MSG line:
+// message handles a MSG that carries a frame. rest is the remainder of the MSG line:
 // subject, subscription id and size.
 func (l *local) message(r *bufio.Reader, rest []byte) error {
 	size, err := payloadSize(rest)
@@ -367,8 +367,8 @@ func appendPublishLine(dst []byte, i item) []byte {
 	return append(strconv.AppendInt(append(dst, ' '), int64(len(i.bytes)), 10), lineEnd...)
 }
 
-// drop closes the current pipe. If the argument is not nil, drop acts only if the argument is still
-// the current pipe.
+// drop closes the current pipe. Given a non-nil pipe, it does so only if that pipe is still
+// current.
 func (l *local) drop(which net.Conn) {
 	l.mu.Lock()
 	pipe := l.mu.pipe

@@ -337,7 +337,7 @@ const (
 )
 
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
-// ends a link's generation if the probes go unanswered for lostAfter. The duration argument is how
+// ends a link's generation if the probes go unanswered for lostAfter. late is how
 // long this process was paused since the last tick, if at all; that time does not count toward
 // timeouts. tick reports whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {

@@ -101,7 +101,7 @@ func (p *peer) unreachable() change {
 	return change{down: down}
 }
 
-// tick detects a silent peer. The second argument is how long this process was paused since the
+// tick detects a silent peer. late is how long this process was paused since the
 // last tick, or 0.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// The type "subjects" builds the NATS subjects of messages; see doc.go.
+// subjects builds the NATS subjects of messages; see doc.go.
 type subjects struct {
 	prefix   [classes]string
 	self     uint8

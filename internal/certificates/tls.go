@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Listener returns the TLS configuration for a server. If the argument is true and there is a CA,
+// Listener returns the TLS configuration for a server. If verify is set and there is a CA,
 // clients must present a certificate that the CA has signed.
 func (s *Source) Listener(verify bool) *tls.Config {
 	var mu sync.Mutex

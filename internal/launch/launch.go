@@ -73,8 +73,8 @@ type Config struct {
 	Plugins []string
 	// Args are added to the broker's command line.
 	Args []string
-	// The next three fields are the broker's name in its cluster, the list of all brokers including
-	// this one (empty for a standalone broker), and the secret that the brokers share.
+	// name is the broker's name in its cluster. members lists all brokers including this one, and is
+	// empty for a standalone broker. secret is shared by all members.
 	name    string
 	members []member
 	secret  string

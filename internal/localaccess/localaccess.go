@@ -30,7 +30,7 @@ type Access struct {
 	Key string `json:"key"`
 }
 
-// New returns an Access with a new token and key. The second argument is the address of the HTTP
+// New returns an Access with a new token and key. http is the address of the HTTP
 // listener, or nil.
 func New(broker string, http net.Addr) *Access {
 	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}

@@ -29,7 +29,7 @@ func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	return regexp.Compile(text)
 }
 
-// steps counts an expression's steps. The result is capped at the second argument plus 1.
+// steps counts an expression's steps. The result is capped at enough+1.
 func steps(e *syntax.Regexp, enough int) int {
 	n := len(e.Rune)
 	if e.Op == syntax.OpCharClass {

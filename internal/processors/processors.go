@@ -55,7 +55,7 @@ func Count() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// use switches Go to one processor if its argument is true, and otherwise to all processors.
+// use(true) switches Go to one processor, and use(false) to all processors.
 func use(one bool) {
 	fullCount.Lock()
 	defer fullCount.Unlock()
@@ -68,9 +68,9 @@ func use(one bool) {
 }
 
 // Follow runs until ctx ends. It limits Go to one processor while the load is low, and restores the
-// default while the load is high. It does nothing if GOMAXPROCS is set, if there is only one
-// processor, or if the system does not report CPU time and run-queue delay. It affects the whole
-// process, so libraries must not call it.
+// default when the load is high or the process is starved. It does nothing if GOMAXPROCS is set, if
+// there is only one processor, or if the system does not report CPU time and run-queue delay. It
+// affects the whole process, so libraries must not call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
 	used, ok := cpuTime()
 	starved := NewStarvation()

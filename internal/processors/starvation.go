@@ -60,7 +60,7 @@ type Starvation struct {
 // concurrent use.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. The second argument is how overdue this call is.
+// Look reports whether the process counts as starved. late is how overdue this call is.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)

@@ -20,7 +20,7 @@ type Binding struct {
 // binding is a Binding with pointers to its source and destination.
 type binding struct {
 	source *exchange
-	// Invariant: exactly one of the next two fields is nil.
+	// Invariant: exactly one of b.queue and b.exchange is nil.
 	queue    *Queue
 	exchange *exchange
 	key      string

@@ -53,7 +53,7 @@ type OpResult struct {
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
 	// Other brokers receive only Code and Name.
 	Name string
-	// Queue is the queue that a declare created or found, or that a delete removed. The next field is
+	// Queue is the queue that a declare created or found, or that a delete removed. Exchange is
 	// the same for an exchange.
 	Queue    *Queue
 	Exchange *Exchange

@@ -44,13 +44,13 @@ func kindOf(name string) kind {
 type exchange struct {
 	Exchange
 	kind kind
-	// The next two fields hold the outgoing and the incoming bindings of this exchange. The outgoing
+	// x.out holds the bindings from this exchange, and x.in holds the bindings to it. The outgoing
 	// bindings are also in the routing index for the exchange's kind.
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// The next two fields hold the current policies and the effective alternate exchange. The latter is
-	// the value of Exchange.Alternate if that field is set; otherwise it comes from a policy.
+	// policies holds the current policies. alternate is the effective alternate exchange:
+	// Exchange.Alternate if that field is set, and otherwise the value from a policy.
 	policies  *Applied
 	alternate string
 

@@ -14,7 +14,7 @@ func (s Selection) Has(vhost, queue string) bool {
 }
 
 // Extract returns a new state with the selected objects that survive a restart of all brokers. It
-// omits all information about brokers. The second result lists the selected queues that don't
+// omits all information about brokers. leftOut lists the selected queues that don't
 // survive: exclusive and other in-memory queues. Extract takes O(n log n) time, like a checkpoint.
 func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue) {
 	to, fx := empty(), new(Effects)

@@ -149,7 +149,7 @@ func merge(of [2]*policy) *Applied {
 
 var limitSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-in-memory-length", "max-in-memory-bytes", "delivery-limit"}
 
-// smaller returns the smaller of two limits, or the first argument if either is not a number. A
+// smaller returns the smaller of the limits a and b. If either is not a number, it returns a. A
 // negative limit means no limit.
 func smaller(a, b any) any {
 	m, isNumber := amqp.Integer(a)

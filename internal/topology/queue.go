@@ -49,10 +49,10 @@ func newPolicies(a *Applied) *atomic.Pointer[Applied] {
 // first broker's in-memory queues. This rule must not change, because old logs must replay identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
-// TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument. The
-// queue stays classic if it can't have the default type. It also stays classic if it already exists
-// as a classic queue, so that redeclarations still work after the default has changed. The last
-// argument is the existing queue, or nil for a new queue.
+// TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument.
+// The queue stays classic if it can't have the default type. It also stays classic if it already
+// exists as a classic queue, so that redeclarations still work after the default has changed. For a
+// new queue, existing is nil.
 func (q *Queue) TakeDefaultType(vhost Vhost, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || vhost.DefaultQueueType != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||

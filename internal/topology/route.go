@@ -37,11 +37,11 @@ func (w *walk) headersTable() amqp.Table {
 
 // Route appends to dst the queues that get a message published to the named exchange. Each queue
 // appears once, in declaration order. Route follows bindings between exchanges. If an exchange has
-// no matching binding, Route follows its alternate exchange. The function argument returns the
+// no matching binding, Route follows its alternate exchange. The function headers returns the
 // message's headers. It is called at most once, and only if a headers exchange is reached; a nil
 // function means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
 //
-// The variadic arguments are the keys of the message's CC and BCC headers. At every exchange on the
+// The slice more holds the keys of the message's CC and BCC headers. At every exchange on the
 // way, a binding matches if it matches any of the message's keys.
 //
 // Nothing is allocated if dst has enough capacity and the message has one key, reaches few

@@ -16,8 +16,8 @@ type State struct {
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
-	// These three maps hold all queues, the exclusive queues by owner, and the number of queues in each
-	// group.
+	// queues holds all queues, and owned holds the exclusive ones by owner. inGroup holds the number
+	// of queues in each group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int

@@ -36,7 +36,7 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// If the first flag is set, the op deletes the permission. If both flags are set, the op deletes
+	// If remove is set, the op deletes the permission. If o.all is also set, the op deletes
 	// every topic permission of the user in the vhost.
 	remove, all bool
 }

@@ -118,7 +118,7 @@ func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 	}
 }
 
-// partOf returns the frames of an unfinished publish. The last argument is the number of body bytes
+// partOf returns the frames of an unfinished publish. part is the number of body bytes
 // that the frames include.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))

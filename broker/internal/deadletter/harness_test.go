@@ -32,8 +32,8 @@ type workerTest struct {
 	published byte // number of messages so far; also the next message's body
 }
 
-// newWorkerTest starts a worker with the given number of groups, numbered from 1. The last argument,
-// if not nil, is a function that may modify the worker's configuration.
+// newWorkerTest starts a worker with the given number of groups, numbered from 1. If change is not
+// nil, it may modify the worker's configuration.
 func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadletter.Config)) *workerTest {
 	u := &workerTest{t: t, groups: make(map[entry.GroupID]*queuegroup.Group), gateways: make(map[entry.GroupID]*gateway.Client)}
 	u.topology.state = topology.New()

@@ -74,7 +74,7 @@ type peerUnderTest struct {
 	name   string
 	holder queue.ChannelID
 	to     gateway.Receiver
-	// The first flag drops the messages to the peer, and the second drops the messages from the peer.
+	// If deaf is set, messages to the peer are dropped. If mute is set, messages from it are dropped.
 	deaf, mute bool
 	got        []string
 	cancels    int
@@ -153,7 +153,7 @@ func (p *peerUnderTest) ask() {
 	})
 }
 
-// settle acks messages, or requeues them if its first argument is true.
+// settle acks messages, or requeues them if back is set.
 func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	var ranges []entry.Range
 	for _, id := range ids {

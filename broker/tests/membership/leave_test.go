@@ -30,8 +30,8 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 			sent++
 		}
 	}
-	// This helper makes a change under load: it calls the first callback between publishes. It then
-	// waits until the second callback returns true and all publishes are confirmed.
+	// This helper makes a change under load: it calls do() between publishes. It then
+	// waits until done() returns true and all publishes are confirmed.
 	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
 		t.Helper()
 		first := uint64(sent + 1)

@@ -20,8 +20,8 @@ type refusal struct {
 	text string
 }
 
-// runRefusals runs each refusal on its own connection. It expects a connection error if the boolean
-// argument is true, and a channel error if it is false.
+// runRefusals runs each refusal on its own connection. It expects a connection error if fatal is
+// set, and a channel error otherwise.
 func runRefusals(t *testing.T, address string, fatal bool, refusals []refusal) {
 	t.Helper()
 	for _, r := range refusals {

@@ -49,7 +49,7 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 	return s.URL
 }
 
-// viewOf returns a cluster of b1 and the given brokers. The first argument is the number of pending
+// viewOf returns a cluster of b1 and the given brokers. moves is the number of pending
 // moves. If that number is positive, a group's copy is moving from b4 to b1.
 func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 	v := httpapi.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}

@@ -64,7 +64,7 @@ func (l *ledger) confirm(i id) {
 	l.mu.confirmed[i] = true
 }
 
-// deliver records a delivery. The second argument is the previous sequence number that this consumer
+// deliver records a delivery. last is the previous sequence number that this consumer
 // got from the same publisher, or 0.
 func (l *ledger) deliver(i id, last uint64) {
 	l.mu.Lock()

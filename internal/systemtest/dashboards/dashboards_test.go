@@ -138,8 +138,8 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 // loose holds the relative tolerance of each gauge that drifts even without load.
 var loose = map[string]float64{"mem_used": 0.5, "disk_free": 0.05, "fd_used": 0.2, "uptime": 0.3, "entries": 0.05}
 
-// check runs a dashboard's query for each metric in the file "metrics". If the boolean argument is
-// true, it checks only the counters, and otherwise only the other metrics.
+// check runs a dashboard's query for each metric in the file "metrics". If counters is set, it
+// checks only the counters, and otherwise only the other metrics.
 func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want map[string]float64) {
 	text, err := os.ReadFile("metrics")
 	must(t, err)

@@ -35,7 +35,7 @@ func plays(t *testing.T, sizes ...string) {
 	t.Skip("skipped: run this test with make limits")
 }
 
-// size returns its first argument if the flag -play is "all", and its second argument otherwise.
+// size returns the short size, or the full size (all) if the flag -play is "all".
 func size(all, short int) int {
 	if *play == "all" {
 		return all

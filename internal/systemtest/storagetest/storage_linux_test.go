@@ -95,7 +95,7 @@ func await(t *testing.T, so func() bool) {
 	}
 }
 
-// play runs rounds in which a file takes all the free space. The last argument returns that file's
+// play runs rounds in which a file takes all the free space. The function ballast returns that file's
 // path.
 func play(t *testing.T, binary string, ballast func(*device) string) {
 	random := rand.New(rand.NewPCG(*seed, 1))

@@ -206,7 +206,7 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag asks a.leader for the mirror's status. The second result is false if the request fails. That can
+// lag asks a.leader for the mirror's status. leads is false if the request fails. That can
 // happen on a busy machine, where another broker may briefly be the leader.
 func (a *absence) lag() (m Mirror, leads bool) {
 	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)

@@ -168,9 +168,8 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove permanently removes b from the cluster, and waits until b's process has exited. It sends
-// the request to the broker given as the last argument. Afterwards, b's clients have no broker to
-// connect to.
+// Remove permanently removes b from the cluster, and waits until b's process has exited. asked is
+// the broker that gets the request. Afterwards, b's clients have no broker to connect to.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -360,8 +359,8 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 }
 
 // Leader waits until a queue's group has a leader, and returns that broker. If several brokers
-// claim to lead, Leader returns the one with the highest term. The optional last arguments are
-// brokers that Leader does not ask.
+// claim to lead, Leader returns the one with the highest term. It does not ask the brokers in the
+// optional list (without).
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

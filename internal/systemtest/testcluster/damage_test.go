@@ -106,7 +106,7 @@ func numbered(count, size int) [][]byte {
 	return bodies
 }
 
-// take consumes a queue, and sets element i of the last argument when it acks message i. It stops when
+// take consumes a queue, and sets got[i] when it acks message i. It stops when
 // all messages are acked or the connection ends. Each body must match the published body.
 func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 	r.t.Helper()

@@ -149,7 +149,7 @@ func onlyLong(t *testing.T) {
 	}
 }
 
-// times returns the number of repetitions: the second argument with -long, otherwise the first.
+// times returns the number of repetitions: full with -long, and short otherwise.
 func times(short, full int) int {
 	if *long {
 		return full

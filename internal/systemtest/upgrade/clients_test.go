@@ -118,8 +118,7 @@ func call(t *testing.T, method, address, path string, body, answer any) {
 	}
 }
 
-// ask calls the HTTP API as the user guest. It decodes the response into the last argument, unless
-// that argument is nil.
+// ask calls the HTTP API as the user guest. If answer is not nil, the response is decoded into it.
 func ask(ctx context.Context, method, address, path string, body, answer any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

@@ -19,7 +19,7 @@ type queue struct {
 	// letters is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
-	// The first flag is set if the queue has delivered a message. The second is set if TTLs will
+	// consumed is set if the queue has delivered a message. expiring is set if TTLs will
 	// remove messages from the queue or add dead letters to it.
 	consumed, expiring bool
 }
@@ -112,7 +112,7 @@ func (q *queue) expire(now time.Time) {
 	}
 }
 
-// state returns the queue's entry for the manifest. The argument is true if the brokers did not
+// state returns the queue's entry for the manifest. killed is true if the brokers did not
 // stop cleanly. In that case they don't know which messages the consumers held.
 func (q *queue) state(killed bool) queueState {
 	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}

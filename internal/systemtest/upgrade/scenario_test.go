@@ -58,7 +58,7 @@ func (w *writer) goOn() {
 	}
 }
 
-// declare declares a durable queue. The last argument is the queue that gets its dead letters, or nil.
+// declare declares a durable queue. If letters is not nil, that queue gets the dead letters.
 func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue {
 	w.t.Helper()
 	if letters != nil {

@@ -303,7 +303,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected returns the state of all queues at the time w.ended.Add(soon). The second result holds
+// expected returns the state of all queues at the time w.ended.Add(soon). The result changed holds
 // the state at the time w.ended.Add(later), but only for the queues that change in between.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
