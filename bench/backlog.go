@@ -19,8 +19,8 @@ import (
 type BacklogReport struct {
 	Broker         string
 	Messages, Size int
-	// Filling is the time taken to fill the queue. The next two fields hold the broker's memory use
-	// afterwards, and the size of its data directory in bytes.
+	// Filling is the time taken to fill the queue. Filled is the broker's memory use afterwards, and
+	// Disk is the size of its data directory in bytes.
 	Filling time.Duration
 	Filled  procstat.Usage
 	Disk    int64
@@ -33,7 +33,7 @@ type BacklogReport struct {
 	Serving, FirstMessage time.Duration
 	// Restarted is the memory use right after the restart.
 	Restarted procstat.Usage
-	// Draining is the time taken to drain the queue. The next field holds the memory use afterwards.
+	// Draining is the time taken to drain the queue. Drained is the memory use afterwards.
 	Draining time.Duration
 	Drained  procstat.Usage
 	// Problems describes each verification failure.
@@ -155,7 +155,7 @@ func stop(ctx context.Context, brokers interface{ Stop(context.Context) error })
 	return brokers.Stop(ctx)
 }
 
-// drain consumes the backlog. The int64 argument is the time at which the restart finished.
+// drain consumes the backlog. The argument since is the time at which the restart finished.
 func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, report *BacklogReport) error {
 	r.Consumers = 1
 	c, err := newConsumer(r, 0, broker.URL())

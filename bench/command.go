@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. The
-// argument is the default value of --binary. That flag names the mirrormq program to start.
+// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. binary
+// is the default of --binary, which names the mirrormq program to start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",

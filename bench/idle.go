@@ -23,7 +23,7 @@ type IdleReport struct {
 	Connections, Channels int
 	// Opening is how long it took to open all connections.
 	Opening time.Duration
-	// The next two fields are the broker's memory before and after the connections were opened.
+	// Before and After are the broker's memory without and with the connections.
 	Before, After procstat.Usage
 }
 

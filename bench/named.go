@@ -7,7 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// This text describes the scenario, for help texts and reports.
+	// The field What describes the scenario, for help texts and reports.
 	What string
 }
 
@@ -22,18 +22,18 @@ func Scenarios() []Named {
 		return Named{Scenario: s, Brokers: brokers, What: what}
 	}
 	return []Named{
-		change("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed messages each, 2 consumers", 1, func(*Scenario) {}),
-		change("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed messages each, 2 consumers", 3, func(*Scenario) {}),
+		change("one-broker", "one broker, one queue, 2 publishers with 500 unconfirmed, 2 consumers", 1, func(*Scenario) {}),
+		change("cluster", "three brokers, one mirrored queue, 2 publishers with 500 unconfirmed, 2 consumers", 3, func(*Scenario) {}),
 		change("latency", "three brokers, one publisher that waits for each confirm", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window = 1, 1, 1
 		}),
-		change("steady", "three brokers at a fixed 2,000 messages a second, latency measured from each message's scheduled send time", 3, func(s *Scenario) {
+		change("steady", "three brokers at a fixed 2,000 messages a second, latencies from each message's due time", 3, func(s *Scenario) {
 			s.Rate = 2000
 		}),
 		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000
 		}),
-		change("after-load", "like cluster; then all clients disconnect, and memory is read again 10 s later", 3, func(s *Scenario) {
+		change("after-load", "as cluster; then all clients leave, and memory is read again 10 s later", 3, func(s *Scenario) {
 			s.Rest = 10 * time.Second
 		}),
 		change("fan-out", "three brokers, every message to 5 queues through a fanout exchange", 3, func(s *Scenario) {
@@ -42,15 +42,15 @@ func Scenarios() []Named {
 		change("backlog", "one broker, 500,000 messages published before the first is consumed", 1, func(s *Scenario) {
 			s.Backlog, s.Count, s.WarmUp, s.Duration = true, 500_000, 0, 0
 		}),
-		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second through the other brokers", 3, func(s *Scenario) {
+		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second over the others", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window, s.Prefetch, s.Rate = 3, 3, 100, 100, 1500
 			s.WarmUp, s.Duration, s.KillAfter = 2*time.Second, 20*time.Second, 5*time.Second
 		}),
-		change("many-queues", "three brokers, 1,000 queues, each with a consumer and a publisher (10 messages a second), one connection per client", 3, func(s *Scenario) {
+		change("many-queues", "three brokers, 1,000 queues, each with a publisher at 10 messages a second and a consumer on connections of their own", 3, func(s *Scenario) {
 			s.Queues, s.Publishers, s.Consumers = 1000, 1000, 1000
 			s.Window, s.Prefetch, s.Rate = 100, 100, 10_000
 		}),
-		change("large-messages", "three brokers, messages of 1 MiB, 2 publishers with 16 unconfirmed messages each, 2 consumers", 3, func(s *Scenario) {
+		change("large-messages", "three brokers, 1 MiB a message, 2 publishers with 16 unconfirmed, 2 consumers", 3, func(s *Scenario) {
 			s.Sizes, s.Window, s.Prefetch = Fixed(1<<20), 16, 16
 		}),
 	}

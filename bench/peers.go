@@ -19,8 +19,8 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if the brokers are already running. The next
-	// field then describes those brokers, and the load generator neither starts nor stops them.
+	// Program is started for each measurement. It is nil if the brokers are already running. The field
+	// running then describes those brokers, and the load generator neither starts nor stops them.
 	Program launch.Program
 	running *Target
 	// driver returns the driver for a cluster of the given size. It is nil if any AMQP driver works.
@@ -229,7 +229,7 @@ func get(ctx context.Context, url string) ([]byte, error) {
 
 // peersOf returns our build of mirrormq, followed by the peers in the list. An item NAME=PATH is
 // another mirrormq build, and an item NAME=URL is a running broker. peersOf skips peers that are not
-// installed. Its second result holds the reason for each skipped peer.
+// installed. It returns the reasons in missing.
 func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []error, err error) {
 	named, err := splitAgainst(list)
 	if err != nil {

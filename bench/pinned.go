@@ -32,15 +32,14 @@ func (r PinnedReport) Write(w io.Writer) error {
 	if err := r.Run.Write(w); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "  disk         %s consumed while one message stayed unacked; data directory: peak %s, at the end %s, settled %s\n",
+	_, err := fmt.Fprintf(w, "  disk         %s went past one unacked message; data directory: peak %s, at the end %s, settled %s\n",
 		procstat.MiB(r.Bytes), procstat.MiB(r.Peak), procstat.MiB(r.End), procstat.MiB(r.Settled))
 	return err
 }
 
 // Pinned holds one message unacked while at least the given number of bytes pass through the same
 // queue, and measures the size of the broker's data directory. The held message must still be there
-// at the end. The last argument is the time that the broker gets to clean up before the final
-// measurement.
+// at the end. settle is how long the broker may clean up before the final measurement.
 func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, scenario Scenario, settle time.Duration) (PinnedReport, error) {
 	scenario.Name, scenario.Queues = "pinned", 1
 	scenario.WarmUp, scenario.Duration = 0, 0

@@ -48,8 +48,8 @@ func (w *window) add(at int64) uint64 {
 	return w.mu.published
 }
 
-// confirm settles the tag. If the second argument is true, it also settles all earlier tags. It
-// passes the send time of every newly settled message to the callback.
+// confirm settles the tag. If multiple is set, it also settles all earlier tags. It passes the send
+// time of every newly settled message to the callback.
 func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

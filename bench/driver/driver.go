@@ -55,7 +55,8 @@ type Publisher interface {
 
 // Consumer consumes on one channel. Ack may be called from the delivery callback.
 type Consumer interface {
-	// Ack settles the delivery with the given tag. If the flag is set, it also settles all earlier deliveries.
+	// Ack settles the delivery with the given tag. If multiple is set, it also settles all earlier
+	// deliveries.
 	Ack(tag uint64, multiple bool) error
 	Failed() <-chan error
 	// Close closes the connection and waits until the last call of the delivery callback has returned.

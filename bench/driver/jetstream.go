@@ -245,7 +245,7 @@ func (r Route) stream() string {
 	return r.Queue
 }
 
-// outcome waits for the result of the oldest publish. The second result is false after Close.
+// outcome waits for the result of the oldest publish. ok is false after Close.
 func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	select {
 	case future := <-p.pending:

@@ -96,7 +96,7 @@ func statFields(pid int) ([][]byte, error) {
 	}
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 15 {
-		return nil, fmt.Errorf("/proc/%d/stat has only %d fields, expected at least 15", pid, len(fields))
+		return nil, fmt.Errorf("/proc/%d/stat has only %d fields after the name, expected at least 15", pid, len(fields))
 	}
 	return fields, nil
 }

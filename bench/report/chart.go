@@ -158,8 +158,8 @@ func (c *chart) draw(all []series, x, y axis) {
 	}
 }
 
-// niceStep divides the range from 0 to its argument into a few steps of a round size. It returns
-// that size, and the argument rounded up to a multiple of the size.
+// niceStep divides the range from 0 to high into a few steps of a round size. It returns that size,
+// and high rounded up to a multiple of the size.
 func niceStep(high float64) (step, rounded float64) {
 	if high <= 0 {
 		return 1, 1

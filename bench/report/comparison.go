@@ -11,7 +11,7 @@ import (
 // compared with each of the others.
 type Comparison struct {
 	Scenario string
-	// This text describes the scenario.
+	// The field What describes the scenario.
 	What    string
 	Reports [][]Report
 }
@@ -100,8 +100,7 @@ type Ratio struct {
 	Median, Low, High float64
 }
 
-// Ratio divides the figure in the first list of reports by the figure in the second list. It does so
-// for the medians and for each round.
+// Ratio divides the figure in ours by the figure in theirs, for the medians and for each round.
 func (f Figure) Ratio(ours, theirs []Report) Ratio {
 	mine, other := f.Median(ours), f.Median(theirs)
 	if mine < 0 || other <= 0 {

@@ -15,7 +15,7 @@ var ErrWorse = errors.New("worse than before")
 // bound limits how far the ratio of two builds' medians may differ from 1.
 type bound struct {
 	key string // a Figure.Key
-	// These are the smallest and the largest ratio allowed. Only one of them is set.
+	// least and most are the smallest and the largest ratio allowed. Only one of them is set.
 	least, most float64
 	// optional is set for a figure that some builds don't report.
 	optional bool
@@ -92,8 +92,8 @@ func (b bound) missedBy(ratio float64) float64 {
 	return ratio - b.most
 }
 
-// NoWorse compares the first broker's medians with the medians of an earlier build. The last
-// argument is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
+// NoWorse compares the first broker's medians with the medians of an earlier build. The argument
+// before is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
 // lists each missed bound, and by how much it was missed. If a figure was not measured, its bound
 // counts as missed, unless the figure is optional.
 func (c Comparison) NoWorse(w io.Writer, before int) error {

@@ -52,8 +52,8 @@ type Report struct {
 	// Broker and Scenario identify the run. Brokers is the number of brokers that clients used.
 	Broker, Scenario string
 	Brokers          int
-	// Measured is the length of the measurement. The next two fields count the messages that were
-	// confirmed and consumed during it. The field Copies says how often each message should be consumed.
+	// Measured is the length of the measurement. Confirmed and Consumed count the messages during it.
+	// Copies says how often each message should be consumed.
 	Measured            time.Duration
 	Confirmed, Consumed uint64
 	Copies              int
@@ -70,9 +70,8 @@ type Report struct {
 	RSS, PeakRSS int64
 	// RestedRSS is the brokers' memory after some time without clients, or 0 if not measured.
 	RestedRSS int64
-	// The next four fields are set only in idle scenarios. The first two count the unused connections
-	// and queues. The other two hold the brokers' resource usage, first without and then with these
-	// connections and queues.
+	// These fields are set only in idle scenarios. Connections and Queues count the unused connections
+	// and queues. Alone is the brokers' usage without them, and Connected is the usage with them.
 	Connections, Queues int
 	Alone, Connected    Idle
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1

@@ -85,8 +85,8 @@ func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
 	return v, nil
 }
 
-// payloadView encodes a body as text if it is UTF-8, else as base64. The body may be truncated. The
-// second argument is the body's full length.
+// payloadView encodes a body as text if it is UTF-8, else as base64. The body may be truncated; size
+// is its full length.
 func payloadView(body []byte, size int) (payload, encoding string) {
 	text := body
 	if len(body) < size { // The truncation may have split a character.

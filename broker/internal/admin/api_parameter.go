@@ -310,7 +310,7 @@ func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) 
 
 func (s *Server) shovelView(p *topology.Parameter) httpapi.Shovel {
 	return httpapi.Shovel{
-		Node: s.self(), Vhost: p.Vhost, Name: p.Name, Type: "dynamic", State: "terminated", Reason: "MirrorMQ stores shovels but does not run them",
+		Node: s.self(), Vhost: p.Vhost, Name: p.Name, Type: "dynamic", State: "terminated", Reason: "MirrorMQ keeps shovels and runs none",
 	}
 }
 

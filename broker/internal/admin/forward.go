@@ -70,7 +70,7 @@ const clientNames = "client_names"
 // givenNames lists the JSON paths at which the API's objects hold client-provided names.
 var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
-// writeAll is like writeList, but merges the items of all brokers. The last arguments are the JSON
+// writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
 // fields to sort on. The last of these fields must hold the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
 	others := s.askOthers(w, r, pathOf(r))

@@ -74,8 +74,8 @@ type answer struct {
 	body   bytes.Buffer
 	waited time.Duration // time spent waiting for other brokers
 
-	// These fields are used while the response is sent. The controller belongs to the client's
-	// connection. limiter.mu guards the other two fields.
+	// These fields are used while the response is sent. out controls the client's connection.
+	// limiter.mu guards size and aborted.
 	out     *http.ResponseController
 	size    int
 	aborted bool

@@ -16,8 +16,8 @@ import (
 // remoteAddr returns the client's address. An invalid address becomes 0.0.0.0, which grants nothing.
 //
 // It also replaces a loopback address by 0.0.0.0 if a proxy header or the Host header names another
-// host. The reason is DNS rebinding: an attacker can point a host name to this machine, and a
-// browser then treats the attacker's page and the broker's page as the same origin.
+// host. The check of Host prevents DNS rebinding: an attacker can point a host name to this machine,
+// and a browser then treats the attacker's page and the broker's page as the same origin.
 func remoteAddr(r *http.Request) net.Addr {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || forwardedFromElsewhere(r)) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// handler answers one request for an API path. The last argument holds the path's variable
-// segments, unescaped and in order.
+// handler answers one request for an API path. args holds the path's variable segments, unescaped
+// and in order.
 type handler func(w http.ResponseWriter, r *http.Request, args []string)
 
 // route is a resource of the API: its path, the right that it requires, and a handler for each

@@ -25,7 +25,7 @@ type Authenticator interface {
 	// Admit returns nil if the user may connect from the given address.
 	Admit(user string, remote net.Addr) error
 	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, it
-	// generates one if the last argument is true, and returns "" otherwise.
+	// generates one if create is set, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64
@@ -159,8 +159,8 @@ type Rules interface {
 	// PutTopicPermission sets the keys that a user may publish and bind with. It returns ErrNotFound
 	// if there is no such user or vhost.
 	PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error)
-	// DeleteTopicPermission removes a user's topic permission for one exchange. If the last argument
-	// is nil, it removes the user's topic permissions for all exchanges of the vhost.
+	// DeleteTopicPermission removes a user's topic permission for one exchange. If exchange is nil, it
+	// removes the user's topic permissions for all exchanges of the vhost.
 	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
 }
 
@@ -168,8 +168,8 @@ type Rules interface {
 type Importer interface {
 	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
 	// that was not accepted. Existing users, permissions, policies, limits and parameters are
-	// overwritten; other existing objects are kept even if they differ from the file. The last argument
-	// is the user who gets full permissions in new vhosts.
+	// overwritten; other existing objects are kept even if they differ from the file. The user named in
+	// "by" gets full permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error)
 }
 
@@ -189,8 +189,8 @@ type Backups interface {
 //
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
-	// Browse returns messages without delivering them. The last two arguments limit the number of
-	// messages and the number of bytes of each body. The user is "" for the local operator.
+	// Browse returns up to count messages without delivering them. payload limits the bytes of each
+	// body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)

@@ -76,8 +76,8 @@ type garbageCheck struct {
 	over int // number of consecutive checks above the limit
 }
 
-// used returns the memory use that the first callback measures. If the use is above the limit, the
-// method collects garbage and measures again, but only once in collectEvery consecutive checks.
+// used returns the memory use that measure reports. If the use is above the limit, the method
+// collects garbage and measures again, but only once in collectEvery consecutive checks.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()
 	if limit <= 0 || used <= limit {

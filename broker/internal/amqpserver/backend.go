@@ -74,7 +74,7 @@ type Group interface {
 	// see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
-	// consumer, the last argument lists those messages, and Credit settles them.
+	// consumer, written lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
 	// Limit sets a channel's shared prefetch (basic.qos with global=true).
 	Limit(channel queue.ChannelID, prefetch uint32)
@@ -89,8 +89,7 @@ type Group interface {
 	CloseChannel(channel queue.ChannelID, done func())
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
 	// During a long pause the leader may give the message to another consumer. Each pause starts a new
-	// epoch. The last two arguments are the epoch in which the delivery arrived, and the current epoch;
-	// see stale.go.
+	// epoch. arrived is the delivery's epoch, and now is the current one; see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 

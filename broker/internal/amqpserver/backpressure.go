@@ -258,7 +258,7 @@ func (o *outbox) hasLeft() bool {
 }
 
 // released records that the reader has released the client's resources, as requested
-// by clientHasLeft. The argument says whether the reader may block again.
+// by clientHasLeft. mayWait says whether the reader may block again.
 func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -3,8 +3,8 @@ package amqpserver
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
 // block makes the connection stop reading as soon as the client publishes. An empty reason unblocks
-// the client. A client that has published receives connection.blocked, but only if the last argument
-// says that the client supports that method.
+// the client. A client that has published receives connection.blocked, but only if it supports that
+// method (canBlock).
 func (o *outbox) block(reason string, canBlock bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

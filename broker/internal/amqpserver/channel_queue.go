@@ -26,7 +26,7 @@ type channelQueue struct {
 	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
 	rejected        bool // channel.rejections may hold messages of this queue
-	// This list holds the rejected messages of a queue without a dead-letter exchange. They are deleted
+	// refused holds the rejected messages of a queue without a dead-letter exchange. They are deleted
 	// like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled

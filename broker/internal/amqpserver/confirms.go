@@ -29,17 +29,17 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 // bit for each publish above the lowest unconfirmed one. The outbox's mutex guards the struct.
 type confirms struct {
 	channel uint16
-	// This counter holds the number of the channel's publishes, so it equals the tag of the last publish.
+	// published counts the channel's publishes, so it equals the tag of the last publish.
 	published atomic.Uint64
 	listed    bool // whether this struct is in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// The first counter below counts all tags passed to markConfirmed. The second omits the nacked tags.
+	// total counts all tags passed to markConfirmed. confirmed omits the nacked tags.
 	total, confirmed uint64
-	// The confirms for all tags up to and including this one were sent.
+	// low is the tag up to which all confirms were sent, inclusive.
 	low uint64
-	// This bitmap has a bit for each tag above confirms.low. A bit is set once the tag's confirm was
-	// sent. words[0] starts at the tag confirms.base*64. The slice is empty while publishes are
-	// confirmed in order.
+	// words has a bit for each tag above confirms.low. A bit is set once the tag's confirm was sent.
+	// words[0] starts at the tag confirms.base*64. The slice is empty while publishes are confirmed in
+	// order.
 	words []uint64
 	base  uint64
 	// unsent holds the tags passed to markConfirmed since the last appendFrames.
@@ -169,7 +169,7 @@ type confirmRange struct {
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
 	refused     bool // the group accepted the submission but refused these publishes
-	// This field is set only if the range is a single publish that goes to several groups.
+	// shared is set only if the range is a single publish that goes to several groups.
 	shared *sharedConfirm
 }
 

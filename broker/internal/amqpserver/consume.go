@@ -40,8 +40,8 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// The first field is true for a basic.get. The second is an optional callback that runs after get-ok
-	// is written to the socket.
+	// get is true for a basic.get. written is an optional callback that runs after get-ok is written to
+	// the socket.
 	get     bool
 	written func()
 

@@ -32,7 +32,7 @@
 //	reader      connection.serve. It owns the connection, its channels and its
 //	            groupBuffers, and handles all methods that need not wait.
 //	writer      writer.run. It owns the struct writer, and the fields of consumer that are
-//	            marked "Owned by the writer".
+//	            marked as owned by the writer.
 //	a method    channel.run starts a goroutine for a method that waits for the topology or a
 //	            group. That goroutine owns the channel until the method is done. Meanwhile
 //	            the reader serves other channels.
@@ -97,7 +97,7 @@
 //	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
 //	                         connections together have 16 MiB or 1024 submissions in flight to one
 //	                         group (each connection may always have one submission in flight)
-//	groupBuffer.deadLetter   until the connection's rejected messages are dead-lettered
+//	groupBuffer.deadLetter   while too many of its rejected messages are not dead-lettered yet
 //	outbox.awaitReadable     while the client has more than 4 MiB of unread confirms, returns and
 //	                         replies, or while an alarm blocks publishers
 //	connection.awaitContents until there is room for a large message that has begun to arrive

@@ -90,8 +90,8 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueI
 	b.markDirty()
 }
 
-// confirmTo records the channel and tag for confirming the last publish in b.ops. The last argument
-// is non-nil if other groups must confirm the publish too.
+// confirmTo records the channel and tag for confirming the last publish in b.ops. shared is set if
+// other groups must confirm the publish too.
 //
 // REQUIRES: requireQuorum was called before the publish was appended.
 func (b *groupBuffer) confirmTo(to *confirms, tag uint64, shared *sharedConfirm) {

@@ -96,8 +96,8 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since the counter last grew by at least the given minimum. If the last
-// argument is false, the measurement restarts.
+// stalledFor returns the time since count last grew by least or more. If counts is false, the
+// measurement restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
@@ -187,8 +187,8 @@ func (c *connection) awaitContents(size int) (reserved bool) {
 	return reserved
 }
 
-// freeContents undoes awaitContents when a large content is complete or dropped. The last argument
-// must be the result of awaitContents.
+// freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
+// the result of awaitContents.
 func (c *connection) freeContents(size int, reserved bool) {
 	contents := &c.server.held.contents
 	if reserved {

@@ -212,7 +212,7 @@ func (o *outbox) putConfirms(c *confirms) {
 }
 
 // take waits for something to write and returns it. It returns false when the writer must end.
-// The argument is the previous batch: it has been written, and its memory is reused.
+// last is the previous batch: it has been written, and its memory is reused.
 //
 // Confirms are put behind everything that was queued before, so that a basic.return
 // precedes the confirm of its publish.

@@ -36,7 +36,7 @@ type sharedPrefetch struct {
 	parked []delivery
 }
 
-// set changes the limit; 0 means no limit. The second argument is the number of the channel's unacked
+// set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
 // deliveries, and is used only if there was no limit before. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
 	if s.limit == 0 {

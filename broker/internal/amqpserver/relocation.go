@@ -38,7 +38,7 @@ type relocations struct {
 	// routed while the counter was lower have been submitted.
 	adopted atomic.Uint64
 	// idle is set while no publish is buffered. The next publish is routed only after this flag is
-	// cleared. The second field counts the transactions that are being submitted.
+	// cleared. committing counts the transactions that are being submitted.
 	idle       atomic.Bool
 	committing atomic.Int64
 }
@@ -135,7 +135,7 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			// The queue was deleted while the consumer was attached to neither group, so no group reports it.
+			// No group reports the deletion to a consumer that was about to follow its queue.
 			c.consumerCancelled(s.id)
 		}
 	}
@@ -238,7 +238,7 @@ func (s *consumer) spec() queue.Consumer {
 }
 
 // retarget handles a queue that was relocated after the consumer looked it up, but before the
-// consumer attached to it. The argument is the result of attaching. After a success, the consumer is
+// consumer attached to it. err is the result of attaching. After a success, the consumer is
 // reattached to the new group later. After a failure, retarget points the consumer at the new group
 // and returns true, and the caller retries.
 func (s *consumer) retarget(err error) bool {
@@ -272,7 +272,7 @@ func (c *connection) adoptRelocations() {
 
 // awaitRelocation holds back a publish to a queue that is being relocated. It waits until
 // Metadata.Relocations differs from the given value, for at most relocationRecheck. It returns
-// false if the connection is closing, so that the caller stops waiting.
+// false if the caller must stop waiting: see outbox.mustNotWait.
 func (c *connection) awaitRelocation(since uint64) bool {
 	c.flush()
 	waits := true
@@ -347,9 +347,9 @@ func (tx *transaction) followQueues(c *connection) {
 }
 
 // redirect appends a publish to the transaction's part for each group that now has one of the
-// publish's queues. If the last argument is true, redirect handles only the queues that changed
-// group. Otherwise it handles only the queues that did not. It reports whether one of the handled
-// queues is about to be relocated.
+// publish's queues. If relocated is set, redirect handles only the queues that changed group.
+// Otherwise it handles only the queues that did not. It reports whether one of the handled queues is
+// about to be relocated.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {

@@ -28,7 +28,7 @@ const (
 	replyQueuePrefix = replyTo + "."
 )
 
-// isReplyQueue reports whether the argument is the name of a reply queue.
+// isReplyQueue reports whether queue is the name of a reply queue.
 func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
 
 // WithoutReplyQueues removes the reply queues from a list of queues. The result reuses the slice.

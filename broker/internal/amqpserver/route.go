@@ -46,8 +46,8 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required returns the ack quorum for a publish to t. The argument is the minimum quorum that is
-// requested in the headers of the publish.
+// required returns the ack quorum for a publish to t. least is the minimum quorum that is requested
+// in the headers of the publish.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {
 		return t.quorum

@@ -14,7 +14,7 @@ var errCredentials = errors.New("malformed credentials")
 const mechanisms = "PLAIN AMQPLAIN"
 
 // credentials takes the user and the password out of a SASL response.
-// The boolean result is false for a mechanism that the broker does not offer.
+// known is false for a mechanism that the broker does not offer.
 func credentials(mechanism, response string) (user, password string, known bool, err error) {
 	switch mechanism {
 	case "PLAIN":

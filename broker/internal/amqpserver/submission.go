@@ -34,9 +34,9 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 // tx.commit starts.
 //
 // The callback is called once for each submission, with an error if no leader accepts the
-// submission in time. A part with acks does not time out: the whole part is retried with the next
-// leader. The reason is that the channel has already forgotten the acked messages. If the acks were
-// dropped, those messages would be delivered again as new ones. The acks go into the last
+// submission in time. A part with acks is kept even after that error, and is retried in full with
+// the next leader. The reason is that the channel has already forgotten the acked messages. If the
+// acks were dropped, those messages would be delivered again as new ones. The acks go into the last
 // submission, so that they are never applied without the publishes.
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {

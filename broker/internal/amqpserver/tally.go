@@ -41,7 +41,7 @@ type tallied struct {
 // outbox's mutex is not held.
 func (t *tally) of(ch *channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
-// published counts a publish on route r. The last argument is the size of the body in bytes.
+// published counts a publish on route r. size is the body's length in bytes.
 func (t *tally) published(ch *channel, r *route, size uint64) {
 	e := t.entry(ch, r.counts)
 	e.Publish++

@@ -40,8 +40,8 @@ type writer struct {
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
 	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch
-	// may be stale: the leader may have reassigned its message while this process was paused. The next
-	// field lists the deliveries that are held back for that reason (see stale.go).
+	// may be stale: the leader may have reassigned its message while this process was paused. The field
+	// stale lists the deliveries that are held back for that reason (see stale.go).
 	epoch uint32
 	stale []delivery
 

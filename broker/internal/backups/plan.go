@@ -62,7 +62,7 @@ func (p *plan) check(difference *amqp.Error) {
 	p.kept++
 }
 
-// compare builds a plan by comparing the backup with the current topology. The last argument names
+// compare builds a plan by comparing the backup with the current topology. The argument "by" names
 // the user that runs the restore.
 func compare(wanted, now *topology.State, by string) *plan {
 	p := &plan{existing: make(map[*topology.Queue]*topology.Queue)}

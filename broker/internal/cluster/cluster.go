@@ -45,7 +45,7 @@ type Connector func(context.Context, backbone.Config) (Backbone, error)
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
 	// Pending returns the time at which the log began to wait for the current write, and the duration
-	// of the slowest recent write. The last result is false if no write is in progress.
+	// of the slowest recent write. ok is false if no write is in progress.
 	Pending() (since time.Time, slowest time.Duration, ok bool)
 }
 
@@ -153,7 +153,7 @@ type Broker interface {
 	OnPeerUp()
 	OnPeerDown(name string)
 	// OnRebalanced is called once a group that this broker leads is rebalanced. It runs on the group's
-	// loop. The slice holds the broker numbers of the group's members.
+	// loop. The argument "at" holds the broker numbers of the group's members.
 	OnRebalanced(g entry.GroupID, at []uint64)
 }
 

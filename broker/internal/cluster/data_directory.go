@@ -28,8 +28,8 @@ const (
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. The uint64 argument is the directory's id. The
-// int argument is the highest group id in the directory's log, or -1 if the log has no group.
+// OpenLayout reads the layout from the data directory. identity is the directory's id. logged is the
+// highest group id in the directory's log, or -1 if the log has no group.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of copies and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other

@@ -30,7 +30,7 @@ type election struct {
 	// wakeIn schedules a round of the loop; a later call replaces an earlier one.
 	wakeIn func(time.Duration) bool
 
-	// The next three slices are reusable buffers.
+	// actions, mirrors and named are reusable buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
 	named   []elect.Mirror
@@ -38,21 +38,21 @@ type election struct {
 	leader string
 	term   uint64
 
-	// voters is the list of voters last passed to the elector. The last two fields of this block are
-	// raft's count of membership changes at that time, and this broker's latest proposed change.
+	// voters is the list of voters last passed to the elector. changes is raft's count of membership
+	// changes at that time. proposed is this broker's latest proposed change.
 	voters   []string
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
-	// Both fields identify a version of raft's members and of the cluster's layout. The first is the
-	// version last passed to the elector. stableAt is the latest one that needed no membership change.
+	// Both fields identify a version of raft's members and of the cluster's layout. told is the version
+	// last passed to the elector. stableAt is the latest one that needed no membership change.
 	told, stableAt membershipVersion
 	// votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop last became quiescent (idle). The next field counts the ticks for
-	// which this copy has lagged behind a quiescent leader.
+	// quiescentAt is when the loop last became quiescent (idle). behind counts the ticks for which this
+	// copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced

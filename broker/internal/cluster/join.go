@@ -23,7 +23,7 @@ const joinedBits = 0b11 << 62
 var ErrNameTaken = errors.New("the cluster has a broker of that name, with other data")
 
 // Join adds a joining broker and returns the new member list, or nil if that broker is already a member.
-// The last argument is the id of the broker's data directory.
+// identity is the id of the broker's data directory.
 func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	id := joinedBits | identity&identityMask
 	taken := make(map[uint64]bool)
@@ -188,8 +188,8 @@ func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Membe
 	return next, true
 }
 
-// member returns the current member list and the broker with the given name. The second result is nil if
-// there is no such broker.
+// member returns the current member list and the broker with the given name. The broker is nil if no
+// member has that name.
 func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	v := c.Layout.at.Load()
 	return v.members, v.members.Member(v.number[name])

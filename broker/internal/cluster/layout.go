@@ -51,7 +51,7 @@ type LayoutConfig struct {
 // broker has one, and otherwise the low 56 bits of the identity.
 type Layout struct {
 	self string
-	// identity identifies this broker's data directory, and the second field is the broker's raft id.
+	// identity identifies this broker's data directory, and id is the broker's raft id.
 	identity, id uint64
 	// number is this broker's number. It is kept after the broker is removed from the cluster, because
 	// clients may still be connected.
@@ -65,8 +65,8 @@ type Layout struct {
 // view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// The slice lists the brokers' names, ordered by broker number. The first map gives the number for
-	// a name. byNumber maps a number to a one-element list with the name.
+	// names is ordered by broker number. The field number maps a name to its number. byNumber maps a
+	// number to a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
@@ -91,9 +91,8 @@ const (
 // data.
 func IsReplacement(id uint64) bool { return id&(0b11<<62) == replacementBits }
 
-// NewLayout returns the layout for the given members, or for a new cluster if they are nil. The
-// last argument identifies this broker's data directory; a standalone broker also uses that value
-// as its raft id.
+// NewLayout returns the layout for the given members, or for a new cluster if they are nil. identity
+// identifies this broker's data directory; a standalone broker also uses that value as its raft id.
 func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layout {
 	if members == nil {
 		members = foundingMembers(c, identity)
@@ -278,7 +277,7 @@ func (m *Layout) wasRemoved(id uint64) bool {
 	return b != nil && b.State == topology.Removed
 }
 
-// isLater reports whether both raft ids belong to the same broker, and the first is the newer one.
+// isLater reports whether both raft ids belong to the same broker, and id is the newer one.
 func (m *Layout) isLater(id, before uint64) bool {
 	b := m.Members().OwnerOf(id)
 	return b != nil && slices.Contains(b.RaftIDs, before) && slices.Index(b.RaftIDs, before) < slices.Index(b.RaftIDs, id)

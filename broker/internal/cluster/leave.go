@@ -40,7 +40,7 @@ func wasRemoved(m *topology.Members, name string) bool {
 }
 
 // Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
-// If the last argument is true, the broker is removed once it is drained.
+// If leaves is set, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		others := 0

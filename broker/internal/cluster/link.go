@@ -27,7 +27,7 @@ type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
 	queuedBytes int
-	// This mutex is held while this broker's status is sent: see announceStatus.
+	// announcing is held while this broker's status is sent: see announceStatus.
 	announcing sync.Mutex
 }
 

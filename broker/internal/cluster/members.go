@@ -85,8 +85,8 @@ func isAlone(m *topology.Members) bool {
 // directory determines the names, and supplies the addresses that are missing from the given map.
 //
 // If that map and the directory have only this broker in common, the directory belongs to another
-// cluster, and OpenLayout will refuse it. The boolean argument is true if this broker has joined a
-// cluster or is about to join one. In that case the map lists no other brokers.
+// cluster, and OpenLayout will refuse it. joins is true if this broker has joined a cluster or is
+// about to join one. In that case the map lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {

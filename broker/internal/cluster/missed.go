@@ -43,8 +43,8 @@ type cutLink struct{ by, name string }
 
 // missed holds the brokers' reports of cut links.
 type missed struct {
-	// The first field is the time of the last Tick. The second is the time when this process began to
-	// run without a pause.
+	// ticked is the time of the last Tick. awake is the time when this process began to run without a
+	// pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
 

@@ -50,8 +50,8 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// The first mutex is held while the incarnations are written to their file. The map below holds
-	// the content of that file.
+	// saving is held while the incarnations are written to their file. saved holds the content of that
+	// file.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -173,8 +173,8 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// names returns the members for which the given function returns true, ordered by broker number.
-// That function's second argument is true for this broker.
+// names returns the members for which match returns true, ordered by broker number. self is true for
+// this broker.
 func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

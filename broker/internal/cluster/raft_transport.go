@@ -16,7 +16,7 @@ import (
 type raftTransport struct {
 	cluster *Cluster
 	group   entry.GroupID
-	// The next three slices are buffers that Send reuses.
+	// head, names and envelopes are buffers that Send reuses.
 	head      []byte
 	names     []string
 	envelopes []replicate.Envelope

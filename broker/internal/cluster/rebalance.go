@@ -70,8 +70,8 @@ func sharesOf(m *topology.Members) (all []*share) {
 
 // Rebalance returns the member list after the next step toward an even spread of queue groups over
 // the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// first callback reports whether a broker is reachable; an unreachable broker gets no new copy. The
-// second callback reports whether a broker is lost.
+// callback up reports whether a broker is reachable; an unreachable broker gets no new copy. The
+// callback lost reports whether a broker is lost.
 //
 // A group is rebalanced for these reasons, in order of priority:
 //   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will

@@ -35,8 +35,7 @@ type statuses struct {
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// The mutex below is held during calls of OnAlarm. The string is the reason that was passed in the
-	// last call.
+	// blocking is held during calls of OnAlarm. blocked is the reason that was passed in the last call.
 	blocking sync.Mutex
 	blocked  string
 }

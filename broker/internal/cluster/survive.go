@@ -20,7 +20,7 @@ var ErrLost = errors.New("this broker's cluster has lost most of its brokers, an
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
-// ReadSurvivor tries to infer it from the data directory. OpenLayout describes the last two arguments.
+// ReadSurvivor tries to infer it from the data directory. OpenLayout describes identity and logged.
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -69,7 +69,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 }
 
 // Survivor returns the member list of a new cluster that is founded on this broker's data. All other
-// brokers are marked as lost. The argument is this broker's backbone address; "" keeps the previous one.
+// brokers are marked as lost. address is this broker's backbone address; "" keeps the previous one.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
 	next := known.NextVersion()

@@ -29,14 +29,14 @@ func ReasonOf(why queue.Cause) Reason {
 // death is one entry of x-death.
 type death struct {
 	queue    string // the queue in which the message died
-	exchange string // the exchange to which the message was published; the next field is the routing key
+	exchange string // the exchange to which the message was published; key is the routing key
 	key      string
 	reason   Reason
 	at       time.Time
 }
 
-// applyTo turns a message's properties into its dead letter's properties. The last argument is true
-// if the queue sets a new routing key; CC and BCC are then removed along with the old key.
+// applyTo turns a message's properties into its dead letter's properties. rekeyed is true if the
+// queue sets a new routing key; CC and BCC are then removed along with the old key.
 //
 // As in RabbitMQ, the expiration moves into x-death, so that the dead letter does not expire in its
 // new queue.

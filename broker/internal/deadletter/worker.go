@@ -38,8 +38,8 @@ type Worker struct {
 		backlogs   map[entry.QueueID]*backlog // one for each queue with unfinished jobs
 		runnable   []*backlog                 // backlogs whose next job is not blocked
 		windows    []*groupWindow
-		// The first field is the number of the last job that arrived before the latest refresh of the
-		// topology began. staleTopology blocks the jobs that need a later refresh.
+		// refreshed is the number of the last job that arrived before the latest refresh of the topology
+		// began. staleTopology blocks the jobs that need a later refresh.
 		refreshed        uint64
 		staleTopology    blocker
 		relocatingTarget blocker

@@ -24,8 +24,8 @@ func reason(refusal *amqp.Error) string {
 	return cmp.Or(text, refusal.Text)
 }
 
-// checkNew returns why a queue or exchange can't be created, or "". The first argument is the result
-// of an earlier check. If that result is not nil, checkNew returns its reason.
+// checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
+// earlier check. If refusal is not nil, checkNew returns its reason.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
 		return reason(refusal)

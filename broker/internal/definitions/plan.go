@@ -84,8 +84,8 @@ func (p *plan) inVhost(at Position) string {
 	return ""
 }
 
-// keep counts an object as unchanged if the argument is true, and otherwise as created or changed.
-// It returns the argument.
+// keep counts an object as unchanged if same is true, and otherwise as created or changed. It
+// returns same.
 func (p *plan) keep(same bool) bool {
 	if same {
 		p.kept++

@@ -48,7 +48,7 @@ type Config struct {
 
 // Remote carries messages to other brokers. Its methods must not block.
 type Remote interface {
-	// SendTo returns false if the message is lost. The second argument is ToLeader or ToGateway.
+	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
 	SendTo(broker string, direction byte, m *Message) bool
 	// Room reports whether the link to a broker can take size bytes now. If not, Client.Writable is
 	// called when there may be room.
@@ -78,7 +78,7 @@ type Client struct {
 		ownerships ownerships
 
 		lastSeq uint64
-		// This slice holds the submissions from sequence firstSeq on. Completed submissions are nil.
+		// unconfirmed holds the submissions from sequence firstSeq on. Completed submissions are nil.
 		unconfirmed []*Submission
 		firstSeq    uint64
 		progress    time.Time // when the last result arrived
@@ -115,21 +115,21 @@ func (s clientState) String() string {
 type consumer struct {
 	queue.Consumer
 	to *Receiver
-	// This field counts the deliveries for which Client.Credit has not been called yet.
+	// uncredited counts the deliveries for which Client.Credit has not been called yet.
 	uncredited int
-	// This set holds a no-ack consumer's messages that are not written to the socket yet.
+	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
 	unwritten idset.Set
-	// This flag is set if the consumer was detached before all those messages were written.
+	// detached is set if the consumer was detached before all those messages were written.
 	detached bool
 }
 
 // channel is an AMQP channel's state in this group.
 type channel struct {
 	prefetch uint32
-	// The flag marks a closed channel, which is kept until its rejected messages are dead-lettered.
+	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// This map holds, for each queue, the consumer that received all of the unacked messages. The
+	// The field "by" holds, for each queue, the consumer that received all of the unacked messages. The
 	// value is 0 if several consumers received them, or if a basic.get received any of them.
 	by map[entry.QueueID]queue.ConsumerID
 }

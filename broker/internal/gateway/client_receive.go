@@ -2,7 +2,8 @@ package gateway
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// Receive handles a message from a broker. It ignores messages unless they come from the current leader.
+// Receive handles a message from a broker. It ignores messages unless they come from the current
+// term's leader.
 func (c *Client) Receive(from string, m *Message) {
 	c.mu.Lock()
 	if m.Term != c.mu.term || from != c.mu.leader || c.mu.err != nil {

@@ -67,7 +67,7 @@
 //  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
 //     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
 //     first), MsgResumed, and the calls that have no answer yet.
-//  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every live
+//  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
 //     broker has sent MsgResumed, and until the resent submissions are applied. It waits up to
 //     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
 //     for a previous leader that fell silent. As long as a session in the log has not resumed,

@@ -20,7 +20,7 @@ func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	return m
 }
 
-// Refs reads a MsgFetch. The second result is false if the message is malformed.
+// Refs reads a MsgFetch. ok is false if the message is malformed.
 func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 	for n := m.numbers; len(n) >= 3; n = n[3:] {
 		refs = append(refs, entry.Ref{Index: n[0], Offset: uint32(n[1]), Size: uint32(n[2])})
@@ -36,7 +36,7 @@ type CopyRequest struct {
 	// messages, encoded by package backup. An empty answer marks the end.
 	Seq, Index uint64
 	Selected   topology.Selection
-	// A request that has one of these flags set gets no answer.
+	// A request with Close or KeepAlive gets no answer.
 	Close, KeepAlive bool
 }
 
@@ -51,8 +51,8 @@ func (m *Message) CopyRequest() CopyRequest {
 }
 
 // NewPiece returns a MsgFetched or MsgCopied that carries the part of an answer that starts at the
-// given offset. The third argument is the size of the whole answer. That size is 0 in the answer to
-// a MsgFetch, because the requesting broker already knows it.
+// given offset. total is the size of the whole answer. That size is 0 in the answer to a MsgFetch,
+// because the requesting broker already knows it.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
 	if request.Kind == MsgCopy {

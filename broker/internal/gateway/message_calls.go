@@ -56,10 +56,10 @@ func (m *Message) Err() error {
 	return errorsByCode[m.code]
 }
 
-// NewAttach attaches a consumer. The second argument is the number of the consumer's deliveries that
-// are not yet written to the socket. The third lists the consumer's unacked messages or, for a no-ack
-// consumer, its unwritten messages. When a Client resumes its session, it sends MsgAttach with the
-// call number 0, and gets MsgCancelled if the attach fails.
+// NewAttach attaches a consumer. uncredited counts the consumer's deliveries that are not yet
+// written to the socket. held lists the consumer's unacked messages or, for a no-ack consumer, its
+// unwritten messages. When a Client resumes its session, it sends MsgAttach with the call number 0,
+// and gets MsgCancelled if the attach fails.
 func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
@@ -75,7 +75,7 @@ func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message 
 	return m
 }
 
-// NewDetach detaches a consumer. The flag is true if the consumer follows its queue to another group.
+// NewDetach detaches a consumer. follows is true if the consumer follows its queue to another group.
 func NewDetach(id queue.ConsumerID, follows bool) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
 }
@@ -120,7 +120,7 @@ func NewAwaitDeadLetters(q entry.QueueID) *Message {
 // NewPurge removes a queue's ready messages.
 func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
 
-// NewDelete deletes a queue. The last flag is true if a MsgAwaitDeadLetters was already answered.
+// NewDelete deletes a queue. deadLettered is true if a MsgAwaitDeadLetters was already answered.
 func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
 	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
 }

@@ -19,15 +19,15 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 // NewHelloReply accepts a greeting.
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
-// NewResumed ends the Client's report of its state. The flag is true if the Client's broker was
+// NewResumed ends the Client's report of its state. paused is true if the Client's broker was
 // paused. The report claims unacked messages. The leader answers with a MsgReassigned for each claim
 // that it refuses, and then with a MsgResumed.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }
 
-// greeting returns the greeting's number from a MsgHello or MsgResumed. The next method returns the
-// flag of a MsgResumed.
+// greeting returns the greeting's number from a MsgHello or MsgResumed. paused returns the flag of a
+// MsgResumed.
 func (m *Message) greeting() uint64 { return m.seq }
 func (m *Message) paused() bool     { return m.n != 0 }
 
@@ -61,7 +61,7 @@ func NewDeliver(deliveries []queue.Delivery, bodies [][]byte, results []Result) 
 }
 
 // NewCredit reports that n deliveries were written to a consumer's socket. For a no-ack consumer,
-// the last argument lists the messages of those deliveries.
+// written lists the messages of those deliveries.
 func NewCredit(id queue.ConsumerID, n int, written []entry.Range) *Message {
 	return &Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, n: uint64(n), Ranges: written}
 }

@@ -23,8 +23,8 @@ type OwnershipKey struct {
 }
 
 // OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket.
-// Each pause starts a new epoch of Config.Pause. The last two arguments are the epoch in which the
-// delivery arrived, and the current epoch, which is later.
+// Each pause starts a new epoch of Config.Pause. arrived is the delivery's epoch, and now is the
+// current, later epoch.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 // when the submission is applied.
 type Result struct {
 	Seq    uint64
-	Index  uint64 // the index of the entry that holds the submission; 0 if it is not applied
+	Index  uint64 // the index of the entry that applied the submission; 0 if it is not applied
 	failed string // why the submission was refused; "" if it was not
 	ops    []byte // the ops' results; the encoding depends on the kind of group
 }

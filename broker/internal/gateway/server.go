@@ -70,9 +70,9 @@ type earlyMessage struct {
 }
 
 // NewServer returns a Server that supports neither consumers nor other brokers. The method Handle
-// adds support for consumers, and JoinCluster for other brokers. The function argument returns the
-// reachable brokers that have clients, including this broker. A new leader waits for the sessions
-// of those brokers.
+// adds support for consumers, and JoinCluster for other brokers. living returns the reachable
+// brokers that have clients, including this broker. A new leader waits for the sessions of those
+// brokers.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
 	return &Server{loop: l, group: group, handler: NoHandler{}, peers: noPeers{}, living: living}
 }
@@ -96,8 +96,8 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	return srv.loop.Call(f)
 }
 
-// Receive handles a message from a broker's Client. The function argument sends a reply, and returns
-// false if the reply is lost. That function must not block.
+// Receive handles a message from a broker's Client. The callback send sends a reply, and returns
+// false if the reply is lost. It must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {

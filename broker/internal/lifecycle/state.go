@@ -29,7 +29,7 @@ type State struct {
 	notReadyReason atomic.Pointer[string]
 	cluster        atomic.Pointer[cluster.Cluster]
 
-	// This context ends when the broker fails. Its cause is the first fatal error.
+	// healthy ends when the broker fails. Its cause is the first fatal error.
 	healthy  context.Context
 	fail     context.CancelCauseFunc
 	failOnce sync.Once

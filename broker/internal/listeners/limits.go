@@ -27,8 +27,8 @@ type Limits struct {
 	HTTP        int
 }
 
-// ShareFiles divides this process's file descriptors among its log, its peers and its clients. The
-// last two arguments are the broker's memory limit in bytes, and the configured maximum number of
+// ShareFiles divides this process's file descriptors among its log, its peers and its clients.
+// memory is the broker's memory limit in bytes. wanted is the configured maximum number of
 // connections (0 if none is configured).
 func ShareFiles(peers int, memory int64, wanted int) (Limits, error) {
 	const usualLimit = 1024 // for systems that don't report a limit

@@ -150,8 +150,8 @@ func (s *Set) ResumeAMQP() error {
 	return nil
 }
 
-// Advertised returns the URLs at which clients reach the AMQP listeners. The argument is the address
-// at which other brokers reach this broker, or "".
+// Advertised returns the URLs at which clients reach the AMQP listeners. backbone is the address at
+// which other brokers reach this broker, or "".
 func (s *Set) Advertised(backbone string) []string {
 	plain, secure := s.config.AdvertiseAMQP, s.config.AdvertiseAMQPS
 	if plain != "-" {

@@ -161,8 +161,8 @@ func (s *Source) topology(f func(*topology.State)) {
 	}
 }
 
-// read calls its function argument on the topology and returns the result. It returns the zero value
-// while the broker starts.
+// read calls get on the topology and returns the result. It returns the zero value while the broker
+// starts.
 func read[T any](s *Source, get func(*topology.State) T) (result T) {
 	s.topology(func(state *topology.State) { result = get(state) })
 	return result

@@ -43,10 +43,10 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// propose submits ops to the topology, and returns the error of the first op. If the ops create an
-// object, the boolean argument must be true, so that the topology's size limit applies. If the leader
-// changes, the ops may be applied although their result is lost. In that case the optional callback
-// derives the result from the topology's state.
+// propose submits ops to the topology, and returns the error of the first op. Set creates if the ops
+// create an object, so that the topology's size limit applies. If the leader changes, the ops may be
+// applied although their result is lost. In that case the optional callback derives the result from
+// the topology's state.
 func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)

@@ -43,8 +43,8 @@ type joinAnswer struct {
 	Members *topology.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
-	// The first flag is true if the requester was removed from the cluster. The second is true if the
-	// cluster was recovered without the requester.
+	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
+	// recovered without the requester.
 	Removed bool `json:"removed,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
 }

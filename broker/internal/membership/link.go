@@ -69,7 +69,7 @@ func (m *Member) Connect(ctx context.Context) error {
 }
 
 // Open lets other brokers join this standalone broker, and persists the settings for the next
-// start. The last argument holds the URLs to advertise to clients from now on.
+// start. clients holds the URLs to advertise to clients from now on.
 func (m *Member) Open(ctx context.Context, o httpapi.Opening, clients []string) error {
 	_, _, err := net.SplitHostPort(o.Backbone)
 	switch {

@@ -133,7 +133,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 	return ids, err
 }
 
-// without returns the ids that are in the first list but not in the second.
+// without returns the ids that are in ranges but not in others.
 func without(ranges, others []entry.Range) (left []entry.Range) {
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last; id++ {

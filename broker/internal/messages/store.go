@@ -84,8 +84,7 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns messages of a queue. The last two arguments limit the number of messages and the
-// number of bytes per body.
+// Browse returns up to limit messages of a queue. bytes bounds the length of each body.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive
