@@ -67,7 +67,7 @@ func (b *Broker) stop(ctx context.Context) error {
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
 // stopOrderly transfers leadership, closes the connections, and waits until the connections'
-// submissions are committed. The last argument says whether the broker was serving clients.
+// submissions are committed. served is true if the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
 	b.relocator.Drain(relocating)

@@ -21,9 +21,9 @@ type channel struct {
 	session *session
 	closed  chan *amqp.Error // receives the reason when the AMQP channel closes; is closed after that
 	why     *amqp.Error      // the same reason, stored here once Producer.send has received it
-	// This Go channel receives unroutable messages. The reader goroutine of amqp091-go sends a
-	// returned message here before it completes that message's confirmation. So once a
-	// confirmation is done, any return for the message has already arrived.
+	// returns receives unroutable messages. The reader goroutine of amqp091-go sends a returned
+	// message here before it completes that message's confirmation. So once a confirmation is done,
+	// any return for the message has already arrived.
 	returns chan amqp.Return
 }
 

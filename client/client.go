@@ -16,8 +16,7 @@ type Client struct {
 	counts    counters
 	consuming *link
 
-	// The context is cancelled when the client is closed. The wait group counts the running
-	// consumers.
+	// running is cancelled when the client is closed. users counts the running consumers.
 	running context.Context
 	cancel  context.CancelFunc
 	users   sync.WaitGroup

@@ -84,8 +84,8 @@ func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) err
 	return nil
 }
 
-// handle runs the handler for a delivery and settles the delivery. The first context belongs to the
-// consumer. The second context is passed to the handler.
+// handle runs the handler for a delivery and settles the delivery. ctx is the consumer's context,
+// and handling is the context that the handler gets.
 func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Handler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {

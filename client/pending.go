@@ -11,10 +11,10 @@ type pending struct {
 	message  Message
 	sequence int64
 	since    time.Time // when the publish call began
-	// This is the callback through which the Observer receives the result.
+	// observed is the callback through which the Observer receives the result.
 	observed func(error)
-	// This channel signals the result to Publish, which then puts this record back in the pool. The
-	// channel is nil for asynchronous publishes, which use the promise instead.
+	// done signals the result to Publish, which then puts this record back in the pool. The channel
+	// is nil for asynchronous publishes, which use the promise instead.
 	done    chan struct{}
 	promise promise
 
@@ -26,8 +26,8 @@ type pending struct {
 	returned     *UnroutableError // set if the broker returned the message
 	gone         bool             // true if only the caller of Publish still refers to the record
 	generation   *generation
-	// nacks counts the nacks that arrived promptly (see promptNack). The first time below is the
-	// earliest time for the next retry after a nack. The second is the time of the previous such retry.
+	// nacks counts the nacks that arrived promptly (see promptNack). retryAt is the earliest time for
+	// the next retry after a nack. again is the time of the previous such retry.
 	nacks          int
 	retryAt, again time.Time
 }

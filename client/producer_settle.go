@@ -94,7 +94,7 @@ func (p *Producer) lost(r *pending) bool {
 }
 
 // sweep gives results to the messages at the front of the flight list whose confirms have arrived.
-// If its argument is true, it checks the whole list.
+// If all is set, it checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()

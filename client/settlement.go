@@ -30,8 +30,8 @@ type settlements struct {
 		closed bool
 	}
 
-	// The goroutine settlements.run owns these two fields. The first is the tag up to which all tags
-	// are settled. The second holds the higher tags that are settled too.
+	// The goroutine settlements.run owns these two fields. low is the tag up to which all tags are
+	// settled. ahead holds the higher tags that are settled too.
 	low   uint64
 	ahead runs
 }

@@ -84,8 +84,8 @@ func withCloseTimeout(fn func()) {
 	}, func(struct{}) {})
 }
 
-// within runs fn and returns its result. If ctx ends first, within returns ctx's cause. If fn succeeds
-// after that, its result is passed to the second callback for cleanup.
+// within runs fn and returns its result. If ctx ends first, within returns ctx's cause. If fn
+// succeeds after that, its result is passed to drop for cleanup.
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
 	type result struct {
 		value T

@@ -14,7 +14,7 @@ const (
 // The gap between beats is measured over all leaders that this broker has heard.
 type adaptiveTimeout struct{ longestGap time.Duration }
 
-// observe records the gap between two signs of life. The second argument caps the gap, so that one
+// observe records the gap between two signs of life. The parameter most caps the gap, so that one
 // pause of the leader does not inflate later timeouts too much.
 func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	gap = min(max(gap, 0), most)

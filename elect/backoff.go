@@ -3,7 +3,7 @@ package elect
 import "time"
 
 const (
-	// The count of useless changes of leader is reset backoffMemory after the last such change.
+	// backoffMemory is how long the count of useless changes of leader lasts after the last such change.
 	backoffMemory = 30 * time.Second
 	// maxBackoffDoublings bounds how often a wait doubles.
 	maxBackoffDoublings = 4
@@ -16,7 +16,7 @@ const (
 // A change counts as useless unless the backbone later reports the former leader as unreachable.
 type backoff struct {
 	useless int
-	// backoff.from is the leader that the last change replaced. backoff.at is the time of that change.
+	// from is the leader that the last change replaced. at is the time of that change.
 	from string
 	at   time.Time
 }

@@ -50,8 +50,8 @@ type ledGroup struct {
 	reportedAt time.Time
 }
 
-// NewBeater returns a Beater. The argument is the hang limit: the log counts as hanging when a write
-// waits longer than that for its fsync. 0 means DefaultHang.
+// NewBeater returns a Beater. The log counts as hanging when a write waits longer than hang for its
+// fsync. A hang of 0 means DefaultHang.
 func NewBeater(hang time.Duration) *Beater {
 	if hang <= 0 {
 		hang = DefaultHang
@@ -108,8 +108,8 @@ func (b *Beater) find(group entry.GroupID) (at int, found bool) {
 }
 
 // Make appends the datagram to dst. It returns false if there is nothing to send, because this
-// broker leads no group or its log hangs. The second argument is the start time of the oldest
-// unsynced write, or zero if there is none.
+// broker leads no group or its log hangs. oldest is the start time of the oldest unsynced write, or
+// zero if there is none.
 func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

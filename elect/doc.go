@@ -88,8 +88,8 @@
 // Integers are uvarints. A string is a uvarint length followed by the bytes. A datagram holds either
 // one beat for each group that its sender leads, or any number of messages.
 //
+//	beats:     1 | 'b' | n × { group | term | position term | position index }
 //	           1 | 'q' | n × { the same four fields | 1 if the group is quiescent, else 0 }
-//	           1 | 'q' | n × { the same | 1 if the group is quiescent, else 0 }
 //	messages:  1 | 'm' | n × { kind | group | term | round | position term | position index
 //	                           | flags | reason | name | promotion if kind is Elected }
 //	promotion: from | to | clean | leaderless in µs | n | n × { name | term | index | flags }

@@ -8,14 +8,14 @@ import (
 
 // leader is this broker's view of the group's leader.
 type leader struct {
-	// leader.name is "" if no leader is known. In that case leader.previous is the last known leader.
+	// name is "" if no leader is known. In that case previous is the last known leader.
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
 	// position and quiescent come from the leader's last beat (its periodic heartbeat).
 	position  entry.Position
 	quiescent bool
-	// leader.since is when this broker learned of the leader.
+	// since is when this broker learned of the leader.
 	since time.Time
 	// heardAt is when the leader was last heard or, without a leader, when leadership was lost.
 	heardAt time.Time
@@ -25,7 +25,7 @@ type leader struct {
 	// routeLostAt is when the backbone lost the route to the leader. It is zero if this broker has
 	// heard from the leader since then.
 	routeLostAt time.Time
-	// leader.ordered is set if an operator chose this leader.
+	// ordered is set if an operator chose this leader.
 	ordered bool
 }
 

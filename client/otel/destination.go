@@ -86,7 +86,7 @@ func (d destination) label() attribute.KeyValue {
 	return attribute.String(nameKey, d.bounded)
 }
 
-// maxReplies limits the number of reply queue names in a set. The type below keeps two such sets:
+// maxReplies limits the number of reply queue names in a set. The type replies keeps two such sets:
 // the current one and the previous one.
 const maxReplies = 4096
 

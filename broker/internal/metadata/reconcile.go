@@ -18,16 +18,16 @@ import (
 )
 
 // Reconcile makes a group's queues and the registry agree after a crash:
-//   - A queue that only the group has comes from an unfinished declare. The last argument is the set
-//     of queues that may be removed; nil allows all. If the set allows it, the queue is removed.
-//     Otherwise the declare may still be running, so the queue is kept and listed in the returned
-//     set. The same applies to the remnant of a queue that is registered in another group.
+//   - A queue that only the group has comes from an unfinished declare. It is removed if removable
+//     is nil or contains it. Otherwise the declare may still be running, so the queue is kept and
+//     returned in left. The same applies to the remnant of a queue that is registered in another
+//     group.
 //   - A queue whose settings differ from its policies is updated.
 //   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
 //     recreated, empty.
 //
-// If the registry can't be brought up to date, Reconcile returns the given set unchanged, for use
-// in the next attempt.
+// If the registry can't be brought up to date, Reconcile returns removable unchanged, for the next
+// attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
 	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {

@@ -36,31 +36,30 @@ type replica struct {
 	node        *replicate.Node
 	checkpoints *raftgroup.Checkpointer
 	entries     Entries
-	// toRelease lists the entries applied in this round. The flag below it is true once the entries that
-	// were written before this process started have been released.
+	// toRelease lists the entries applied in this round. trimmed is true once the entries that were
+	// written before this process started have been released.
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// The first field is the member list last passed to OnMembers. The second is the time of the latest
-	// check by alignMembers.
+	// members is the list last passed to OnMembers. aligned is when alignMembers last checked it.
 	members *topology.Members
 	aligned time.Time
-	// replica.proposing is true while a submission made by replica.propose is in flight.
+	// proposing is true while a submission made by propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
-	// replica.started is true once clients may be served: see Store.ForgetTransient.
+	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
-	// replica.announced is the applied index that was last sent to the other brokers.
+	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
 
 	mu struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	// This condition variable is broadcast after every applied entry. It uses mu's write lock.
+	// applied is broadcast after every applied entry. It uses mu's write lock.
 	applied sync.Cond
 }
 

@@ -15,9 +15,9 @@ import (
 type smallestQuorums struct {
 	// counts holds the number of queues by group and ack quorum. The topology's loop owns this map.
 	counts map[entry.GroupID]map[int]int
-	// smallest is rebuilt whenever the map above changes. Any goroutine may read this field.
+	// smallest is rebuilt whenever counts changes. Any goroutine may read smallest.
 	smallest atomic.Pointer[map[entry.GroupID]int]
-	// This flag is set once the local topology is up to date.
+	// known is set once the local topology is up to date.
 	known atomic.Bool
 }
 

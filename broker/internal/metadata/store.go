@@ -45,9 +45,9 @@ type Observer interface {
 	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
-	// OnRelocated is called with queues that have changed groups. It returns once this broker's clients
-	// have submitted all publishes that they routed to the old groups of these queues. The first
-	// argument is the value of Store.Relocations after the change.
+	// OnRelocated is called with queues that have changed groups. It returns once this broker's
+	// clients have submitted all publishes that they routed to the old groups of these queues.
+	// relocations is the value of Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.

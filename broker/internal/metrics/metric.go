@@ -26,9 +26,9 @@ const (
 // metric defines one metric of a family.
 type metric struct {
 	kind prometheus.ValueType
-	// These two fields hold the metric's names in MirrorMQ and in RabbitMQ, without their prefixes.
-	// An empty name is not exported. If the name differs between RabbitMQ versions, the second
-	// field lists all the names, separated by spaces.
+	// own and rabbitMQ are the metric's names in MirrorMQ and in RabbitMQ, without their prefixes. An
+	// empty name is not exported. If the name differs between RabbitMQ versions, rabbitMQ lists all
+	// the names, separated by spaces.
 	own, rabbitMQ string
 	help          string
 	reading

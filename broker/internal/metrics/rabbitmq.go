@@ -9,11 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. The second argument is the
-// version of MirrorMQ.
+// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is MirrorMQ's version.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
-	// The last argument has a metric name prefix for each scope that the path serves.
+	// prefixes has a metric name prefix for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -33,8 +32,8 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 	return mux
 }
 
-// collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested
-// families, and matters only for /metrics/detailed.
+// collectRabbitMQ sends the metrics of one endpoint. selected lists the requested families, and
+// matters only for /metrics/detailed.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
 	for _, f := range table {
 		prefix := prefixes[f.scope]

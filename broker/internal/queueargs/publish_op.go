@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// AppendPublish appends the op that enqueues a message in queues of one group. The last argument is
-// the size of the message's body. The caller must append the body next. The properties may include
-// BCC keys (entry.WithBCC).
+// AppendPublish appends the op that enqueues a message in queues of one group. body is the size of
+// the message's body, which the caller must append next. The properties may include BCC keys
+// (entry.WithBCC).
 func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
 	visible, _ := entry.CutBCC(properties)
@@ -19,7 +19,7 @@ func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties
 }
 
 // appendEnqueue appends an enqueue op with the priority and expiration from the message's
-// properties. The caller appends the content; the last argument is its size in bytes.
+// properties. The caller appends the content, which is size bytes long.
 func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
 	if priority := properties.Priority(); priority > 0 {
 		ops = queue.AppendPriority(ops, priority)

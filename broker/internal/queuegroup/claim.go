@@ -60,8 +60,8 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 const leaderCheckInterval = 50 * time.Millisecond
 
 // leading runs f on the loop if this broker is the leader. It first waits until the gateways have
-// reported their unacked messages. If the boolean argument is true, it also confirms this broker's
-// leadership before it runs f. If it returns an error, f has not run.
+// reported their unacked messages. If confirm is set, it also confirms this broker's leadership
+// before it runs f. If it returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop

@@ -97,9 +97,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet written
-// to its socket. The ranges list the messages that the consumer got from an earlier leader. For a
-// no-ack consumer, the set holds those messages that this leader already knows to be unwritten.
+// attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet
+// written to its socket. held lists the messages that the consumer got from an earlier leader. For
+// a no-ack consumer, unwritten holds the messages that this leader already knows to be unwritten.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -127,8 +127,8 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	return nil
 }
 
-// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer, the
-// ranges list those messages, and the consumer's gateway settles them.
+// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer,
+// written lists those messages, and the consumer's gateway settles them.
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]

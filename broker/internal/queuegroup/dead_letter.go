@@ -34,11 +34,10 @@ type deadLetterJobs struct {
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
 	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
-	// These fields hold the id of the queue's stream and the highest sequence number in it.
+	// stream is the id of the queue's stream, and last is the highest sequence number in it.
 	stream, last uint64
 	// settled is a sequence number: all dead messages up to it have left the queue. If the worker has
-	// to leave a message in the queue for the next leader, the flag below is set and this number
-	// stops rising.
+	// to leave a message in the queue for the next leader, stuck is set and settled stops rising.
 	settled uint64
 	stuck   bool
 }
@@ -71,7 +70,7 @@ type deadLetterJob struct {
 	// finish is set once the worker is done. This callback replies to the gateway that rejected the
 	// messages. The jobs of a queue finish in order.
 	finish func()
-	after  []func() // called after the callback above
+	after  []func() // called after finish
 }
 
 func (j *deadLetterJob) runAfter() {

@@ -46,8 +46,8 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 	return left
 }
 
-// isElsewhere reports whether the queue belongs to another group. This broker's topology may be out
-// of date. Even then, true means that a relocation of the queue was at least about to begin.
+// isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
+// for a queue that was relocated to this group, it shows at least that Next is this group.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -62,10 +62,10 @@ func (g *Group) isLeaving(c *consumer) bool {
 	return c.Priority != gateway.RelocationPriority && (departing || g.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is like attachOrResume, with one exception. The carrier has exclusive use of the
-// queue. So the carrier may block a consumer whose broker or connection has not yet followed the
-// queue to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the
-// consumer but marks it as expelled: it gets no deliveries (see expel).
+// attachOrFollow is like attachOrResume, with one exception. The carrier usually consumes
+// exclusively, so it may block a consumer whose broker or connection has not yet followed the queue
+// to its new group. If only the carrier blocks the consumer, attachOrFollow accepts the consumer
+// but marks it as expelled: it gets no deliveries (see expel).
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)

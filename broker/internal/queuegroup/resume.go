@@ -74,8 +74,8 @@ func (g *Group) Suspend(from *gateway.Session) {
 	}
 }
 
-// BeginResume suspends a gateway's old session (the second argument) and transfers its channels to
-// the new session (the first argument).
+// BeginResume suspends a gateway's old session (was) and transfers its channels to the new session
+// (from).
 func (g *Group) BeginResume(from, was *gateway.Session) {
 	g.Suspend(was)
 	s, ok := was.Data().(*sessionChannels)

@@ -22,7 +22,7 @@ type sessionLog struct {
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
-	// This flag is set once the leader has handled the messages of the sessions that did not resume.
+	// recovered is set once the leader has handled the messages of the sessions that did not resume.
 	// A session has resumed when it has finished reporting to this leader.
 	recovered bool
 }

@@ -64,7 +64,7 @@ type CheckpointConfig struct {
 type Checkpointer struct {
 	config CheckpointConfig
 	state  Snapshotter
-	// This callback is set by OnCommitted. It is nil for a single broker.
+	// committed is set by OnCommitted. It is nil for a single broker.
 	committed func(size int)
 
 	applied   entry.Position
@@ -122,7 +122,7 @@ func (k *Checkpointer) Request() { k.requested = true }
 
 // AfterRound captures a checkpoint when one is due. It delays writing the checkpoint while a mirror
 // still needs earlier entries, so that the mirror can catch up from the log.
-// replicate.Node.RetainFrom bounds that delay. The argument l is the group's loop.
+// replicate.Node.RetainFrom bounds that delay. l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
 	if k.ready == nil && !k.writing() && k.due() {
 		k.requested = false
@@ -157,9 +157,8 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 	return k.applied, WithMembers(k.config.Node.Members(), k.state.Snapshot())
 }
 
-// Install makes another broker's checkpoint the group's state. When it returns true, the caller
-// has to write the checkpoint to the log, close the given channel, and call Installed. The
-// argument l is the group's loop.
+// Install makes another broker's checkpoint the group's state. When it returns true, the caller has
+// to write the checkpoint to the log, close written, and call Installed. l is the group's loop.
 //
 // Errors: replicate.ErrInstalling if the caller should retry soon; any error from
 // replicate.Node.Install.

@@ -16,8 +16,8 @@ type CheckpointInfo struct {
 	Members replicate.Members // empty if an earlier release wrote the checkpoint
 }
 
-// Restore opens a group's newest checkpoint and decodes its state with the second callback. If there
-// is no checkpoint, it returns the result of the first callback.
+// Restore opens a group's newest checkpoint and decodes its state with read. If there is no
+// checkpoint, it returns fresh().
 func Restore[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error)) (T, CheckpointInfo, error) {
 	at, r, err := l.OpenCheckpoint(g)
 	if errors.Is(err, log.ErrNoCheckpoint) {

@@ -112,7 +112,7 @@ func (s *receiver) run(earlier *receiver) {
 		logger.Warn("receiving a checkpoint failed", "err", err)
 		result = append(result, err.Error()...)
 	} else if installed {
-		logger.Info("caught up to a checkpoint", "state_bytes", s.file.size, "took", time.Since(started).Round(time.Millisecond))
+		logger.Info("caught up to a checkpoint", "state", s.file.size, "took", time.Since(started).Round(time.Millisecond))
 	}
 	s.reply(kindResult, result)
 }

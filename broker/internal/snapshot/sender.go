@@ -76,7 +76,7 @@ func (s *sender) run() {
 		_ = s.post(kindAbort) // If the abort is lost, the mirror's wait for a message times out.
 		return
 	}
-	logger.Info("a mirror has its checkpoint", "body_bytes", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))
+	logger.Info("a mirror has its checkpoint", "bodies", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))
 }
 
 // transfer runs the leader's side of the protocol.

@@ -76,8 +76,8 @@ type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
 
-	// The loop owns these fields. The slice lists the raft ids of mirrors that need a checkpoint. The
-	// map holds the earliest time for each mirror's next transfer.
+	// The loop owns these fields. behind lists the raft ids of mirrors that need a checkpoint. retry
+	// holds the earliest time for each mirror's next transfer.
 	behind []uint64
 	retry  map[uint64]time.Time
 }

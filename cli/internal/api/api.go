@@ -266,8 +266,7 @@ func (a *Client) DoRaw(ctx context.Context, method, path string, sent io.Reader,
 	return a.StatusError(path, answer, text)
 }
 
-// Send sends a request and returns the response. The last argument is the length of the body, or 0 if
-// the length is unknown.
+// Send sends a request and returns the response. size is the length of the body, or 0 if unknown.
 func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, size int64) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(a.base.String(), "/")+"/api/"+path, sent)
 	if err != nil {

@@ -126,7 +126,7 @@ func notFoundHint(reason string) string {
 	}
 }
 
-// This table gives a hint for each reason why a broker may refuse a declaration.
+// refusals gives a hint for each reason why a broker may refuse a declaration.
 var refusals = []struct{ says, hint string }{
 	{"inequivalent arg", "it exists with other properties: declare it with the same ones, or delete it first"},
 	{"got longstr", "NAME=5 is a string; write NAME:=5 for a number"},

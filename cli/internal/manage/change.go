@@ -43,8 +43,8 @@ type clusterChange struct {
 	// left is a function that describes the remaining work, or returns "" when the change is done.
 	// It returns an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
-	// If the change shuts down a broker, this field holds the broker's name. That broker can't report
-	// the progress.
+	// leaves names the broker that the change shuts down, if any. That broker can't report the
+	// progress.
 	leaves string
 }
 
@@ -84,7 +84,7 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 		return a.Do(ctx, http.MethodPost, "cluster/"+o.path, o.body, &json.RawMessage{})
 	})
 	if errors.Is(err, context.Canceled) {
-		return nil, exit.Errorf(exit.Interrupted, "mirrormq status shows whether the change has begun", "interrupted while the request was being sent")
+		return nil, exit.Errorf(exit.Interrupted, "mirrormq status shows whether the change has begun", "interrupted before a broker answered the request")
 	}
 	if err != nil {
 		return nil, err

@@ -81,8 +81,7 @@ func restore(c *cli.Context, path string) error {
 	return ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), kept)
 }
 
-// sendBackup uploads a backup for a broker to restore. The last argument is the backup's size, or 0
-// if the size is unknown.
+// sendBackup uploads a backup for a broker to restore. size is its length, or 0 if unknown.
 func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Restored, err error) {
 	ctx, moved, stop := withIdleTimeout(c)
 	defer stop()
@@ -99,7 +98,7 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Re
 		answer, err := a.Send(ctx, http.MethodPost, "restore?"+part.Encode(), io.NopCloser(body), size)
 		switch {
 		case err != nil && body.count.Load() > 0:
-			return causeOr(ctx, exit.Errorf(exit.Connect, "the broker's log shows how much was restored", "%s: %w: %w", a.Host(), api.ErrBrokeOff, err))
+			return causeOr(ctx, exit.Errorf(exit.Connect, "the broker's log shows whether the restore succeeded", "%s: %w: %w", a.Host(), api.ErrBrokeOff, err))
 		case err != nil:
 			return causeOr(ctx, err)
 		}

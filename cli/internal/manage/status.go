@@ -67,8 +67,8 @@ type statusView struct {
 	cluster  *httpapi.Cluster // nil for RabbitMQ
 }
 
-// fetchStatus fetches a broker's view. If the last argument is false, the view also shows how far
-// new copies of groups have caught up.
+// fetchStatus fetches a broker's view. Unless bare is set, the view also shows how far new copies
+// of groups have caught up.
 func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, error) {
 	v := &statusView{}
 	if err := a.Get(ctx, "overview", &v.raw.Overview); err != nil {
@@ -144,7 +144,7 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 	p.Line("Objects      %s, %s, %s, %s, %s", ui.Plural(o.ObjectTotals.Connections, "connection"), ui.Plural(o.ObjectTotals.Channels, "channel"),
 		ui.Plural(o.ObjectTotals.Consumers, "consumer"), ui.Plural(o.ObjectTotals.Queues, "queue"), ui.Plural(o.ObjectTotals.Exchanges, "exchange"))
 	if len(missing) > 0 {
-		p.Line("             without the clients of %s: no answer", strings.Join(missing, ", "))
+		p.Line("             without the clients of %s, which did not answer", strings.Join(missing, ", "))
 	}
 	if o.Listeners != nil { // Only users with monitoring rights see the listeners.
 		for _, l := range *o.Listeners {

@@ -91,13 +91,13 @@ func BrokerState(b *httpapi.Broker) string {
 	case b.DataLost:
 		return "WITHOUT ITS DATA: kept out, see mirrormq replace"
 	case b.DeadLink != "":
-		return "CUT OFF: it is running, but its " + b.DeadLink + " link stays closed"
+		return "CUT OFF: it lives, but its " + b.DeadLink + " link stays closed"
 	case !b.Running:
 		return "DOWN"
 	case b.Alarm != "":
 		return "up, ALARM: " + b.Alarm + ", publishers are blocked everywhere"
 	case b.Detour != "":
-		return "up, but the direct link to it is CUT: " + b.Detour + " relays messages"
+		return "up, but the way to it is CUT: " + b.Detour + " passes messages on"
 	}
 	return "up"
 }

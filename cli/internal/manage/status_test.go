@@ -95,7 +95,7 @@ func TestStatusIncludesTheClusterState(t *testing.T) {
 
 func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
 	t.Parallel()
-	for counted, want := range map[string]string{"b1": "without the clients of b2: no answer", "b1 b2": ""} { // b3 is down.
+	for counted, want := range map[string]string{"b1": "without the clients of b2, which did not answer", "b1 b2": ""} { // b3 is down.
 		overview, err := json.Marshal(httpapi.Overview{Node: "b1", Brokers: strings.Fields(counted)})
 		if err != nil {
 			t.Fatal(err)

@@ -40,8 +40,8 @@ type line struct {
 	err  error
 }
 
-// newBodies reads the flags and arguments that say what to publish. The second result is the number
-// of messages, or 0 if that number depends on the input.
+// newBodies reads the flags and arguments that say what to publish. total is the number of
+// messages, or 0 if that number depends on the input.
 func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error) {
 	count := int64(c.Int("count"))
 	if c.IsSet("count") && count < 1 {

@@ -13,8 +13,8 @@ type rule struct {
 	into func(value string) (as string, problem string) // converts the value; if nil, the value is unchanged
 	why  string                                         // why there is no flag, or a note about the flag
 	do   func(*translator, Setting)                     // if set, replaces the default handling
-	// This check reports whether leaving the setting out weakens security. It is nil for settings
-	// that are always safe to leave out.
+	// risky reports whether leaving the setting out weakens security. It is nil for settings that are
+	// always safe to leave out.
 	risky func(*translator, Setting) bool
 }
 

@@ -99,7 +99,7 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 
 func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Harmless}) }
 
-// leaveRisky records an omitted setting. The boolean says whether the omission is a security risk.
+// leaveRisky records an omitted setting. If risky is set, it marks the omission as a security risk.
 func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	if risky {
 		t.Left = append(t.Left, Left{s, why, Risky})
@@ -170,8 +170,8 @@ func listener(flag string) func(*translator, Setting) {
 	}
 }
 
-// part returns a handler for an address whose host ("ip") and port are separate settings. The
-// second argument is the default port.
+// part returns a handler for an address whose host ("ip") and port are separate settings. otherPort
+// is the default port.
 func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })

@@ -40,8 +40,7 @@ var (
 	vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// chosen returns the columns that args request. If args is empty, it returns the default
-// columns, which the last parameter lists.
+// chosen returns the columns that args request. If args is empty, it returns the columns in usual.
 func chosen(all []column, args []string, usual string) ([]column, error) {
 	var names []string
 	for _, arg := range args { // "name,messages" and "name messages" are equivalent.

@@ -74,8 +74,8 @@ type ctl struct {
 	quiet, headers bool
 }
 
-// The first map lists the options that take a value, and the second lists the options that take
-// none. Both translate an option to its key in ctl.options.
+// valueOptions lists the options that take a value, and switches lists those that take none. Both
+// translate an option to its key in ctl.options.
 var (
 	valueOptions = map[string]string{
 		"-n": "node", "--node": "node", "-t": "timeout", "--timeout": "timeout", "-p": "vhost", "--vhost": "vhost", "--formatter": "formatter",
@@ -224,7 +224,7 @@ func printHelp(w io.Writer, name string) {
 const startPoll = 100 * time.Millisecond
 
 // connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
-// the last argument is true, connect waits for the local broker to start.
+// waits is set, connect waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv("MIRRORMQ_API"); list != "" {
 		return x.connectToAny(ctx, strings.Split(list, ","))

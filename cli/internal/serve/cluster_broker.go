@@ -127,9 +127,8 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
 }
 
-// watch calls its last argument, which blocks until the broker's process exits, and returns the
-// result. When ctx ends, watch asks the process to stop. If the given channel is closed after that,
-// watch kills the process.
+// watch calls wait, which blocks until the broker's process exits, and returns the result. When ctx
+// ends, watch asks the process to stop. If kill is closed after that, watch kills the process.
 func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
 	b.pid.Store(int64(p.Pid))
 	defer b.pid.Store(0)

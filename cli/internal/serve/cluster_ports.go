@@ -55,8 +55,8 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 }
 
 // prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
-// dashboards. An address is "-" (disabled) if the last argument lists it as used for something else,
-// or if the user asked for arbitrary free ports.
+// dashboards. An address is "-" (disabled) if it collides with an address in others, or if the user
+// asked for arbitrary free ports.
 func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, error) {
 	const aboveHTTP = 15692 - 15672
 	first := c.Int("prometheus-port")

@@ -31,7 +31,7 @@ func (p *prefixes) say(format string, args ...any) {
 // nameColours are the ANSI colours that distinguish the brokers on a terminal.
 var nameColours = []string{"36", "33", "35", "32", "34", "96", "93", "95", "92"}
 
-// prefixes.with returns the writer for the n-th process.
+// with returns the writer for the n-th process.
 func (p *prefixes) with(name string, n int) *prefixed {
 	mark := ui.StyleOf(p.out).Code(nameColours[n%len(nameColours)], name+" |")
 	return &prefixed{to: p, prefix: []byte(mark + " ")}

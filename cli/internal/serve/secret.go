@@ -38,8 +38,8 @@ func clusterSecret(c *cli.Context) (string, error) {
 	return secret, err
 }
 
-// passwordFile reads a password from the file at path. The first argument names the command-line
-// flag that gave the path.
+// passwordFile reads a password from the file at path. flag names the command-line flag that gave
+// the path.
 func passwordFile(flag, path string) (string, error) {
 	file, err := files.OpenNamed(flag, path)
 	if err != nil {

@@ -71,7 +71,7 @@ func serve(c *cli.Context) error {
 	}
 	defer stopProfiler()
 	if other := brokerBelow(config.Data); other != "" {
-		config.Logger.Warn("the data directory belongs to a cluster on this machine, and this broker doesn't have that cluster's messages; to start the cluster, run mirrormq cluster", "data", config.Data, "other broker's data", other)
+		config.Logger.Warn("the data directory belongs to a cluster on this machine, and this broker doesn't have that cluster's messages; to start the cluster, run mirrormq cluster", "data", config.Data, "has", other)
 	}
 	following, stopFollowing := context.WithCancel(c.Context)
 	defer stopFollowing()
