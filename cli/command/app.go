@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/admintool"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/manage"
@@ -23,6 +24,9 @@ import (
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if name, rest := rabbitmqctl.Invoked(args); name != "" {
 		return rabbitmqctl.Run(ctx, name, rest, stdin, stdout, stderr)
+	}
+	if rest, is := admintool.Invoked(args); is {
+		return admintool.Run(ctx, rest, stdin, stdout, stderr)
 	}
 	err := cmdline.Run(ctx, newApp(stdin, stdout, stderr), translateAliases(args))
 	if err == nil {

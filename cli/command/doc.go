@@ -1,12 +1,13 @@
 // Package command is mirrormq's command line: the broker and the tools around it in one binary. It
 // holds the entry point (main.go), the table of commands (app.go) and shell completion. The
-// commands are in package bench and in the following four packages under cli/internal, which don't
+// commands are in package bench and in the following five packages under cli/internal, which don't
 // import each other:
 //
 //	serve        runs a broker or a local cluster, and reads a stopped broker's data
 //	messages     publishes, consumes and declares, over AMQP (--url)
 //	manage       inspects and changes a running cluster, over HTTP (--api)
 //	rabbitmqctl  imitates RabbitMQ's tools
+//	admintool    imitates rabbitmqadmin
 //
 // They share these packages:
 //

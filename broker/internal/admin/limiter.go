@@ -20,6 +20,9 @@ const (
 	// maxConcurrentWaiting limits concurrent requests that wait for queues, such as publishes and
 	// gets. Each kind of request is counted separately.
 	maxConcurrentWaiting = 4
+	// maxConcurrentCommands limits concurrent commands of the rabbitmqadmin script. Each command also
+	// waits for a slot of its own kind.
+	maxConcurrentCommands = 16
 	// maxConcurrentImports limits concurrent imports.
 	maxConcurrentImports = 2
 	maxRequests          = 32
@@ -43,12 +46,14 @@ type limiters struct {
 	reads                            *limiter // for requests that never block
 	publishes, gets, imports, probes *limiter
 	browses, moves                   *limiter // for requests that read the disk or wait for other brokers
+	commands                         *limiter // for the rabbitmqadmin script
 }
 
 func newLimiters() limiters {
 	return limiters{
 		reads: newLimiter(maxConcurrentReads), publishes: newLimiter(maxConcurrentWaiting), gets: newLimiter(maxConcurrentWaiting),
 		imports: newLimiter(maxConcurrentImports), probes: newLimiter(maxConcurrentWaiting), browses: newLimiter(maxConcurrentWaiting), moves: newLimiter(maxConcurrentWaiting),
+		commands: newLimiter(maxConcurrentCommands),
 	}
 }
 

@@ -97,17 +97,18 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 	}
 }
 
-// Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz and
-// /metrics do not.
+// Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
+// /metrics and /cli/rabbitmqadmin do not.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
 	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
+	mux.HandleFunc("GET /cli/rabbitmqadmin", serveScript)
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}
-	router := newRouter(s.routes(true))
+	router := newRouter(s.withScriptRoute(s.routes(true)))
 	api, login := ownOrigin(s.authenticated(router)), ownOrigin(http.HandlerFunc(s.login))
 	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))
 	files := webpage.Handler(mux)

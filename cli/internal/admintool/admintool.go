@@ -1,0 +1,108 @@
+// Package admintool is the program's front end for rabbitmqadmin. It reads the options and the
+// user's files, and connects to the broker. Package internal/rabbitmqadmin has the commands.
+package admintool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
+)
+
+// Invoked reports whether a command line invokes rabbitmqadmin, through a link or as `mirrormq
+// rabbitmqadmin`. It also returns the tool's arguments.
+func Invoked(args []string) (rest []string, is bool) {
+	for i, arg := range args[:min(2, len(args))] {
+		if strings.TrimSuffix(filepath.Base(arg), ".exe") == "rabbitmqadmin" {
+			return args[i+1:], true
+		}
+	}
+	return nil, false
+}
+
+// Run runs one command and returns its exit code. As in RabbitMQ's tool, every error has the code 1.
+func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
+	result, err := run(ctx, args, in)
+	if err != nil {
+		result = rabbitmqadmin.Result{Error: rabbitmqadmin.Describe(err)}
+	}
+	if _, err := io.WriteString(ui.Escaping(out), result.Output); err != nil {
+		result.Error = rabbitmqadmin.Describe(err)
+	}
+	if result.Error != "" {
+		fmt.Fprint(ui.Escaping(errOut), result.Error)
+		return exit.Failure
+	}
+	return exit.OK
+}
+
+func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin.Result, err error) {
+	given, words, err := parseCommandLine(args)
+	if err != nil {
+		return result, err
+	}
+	for _, key := range []string{"help", "version", "bash_completion"} {
+		if given[key] != "" {
+			return rabbitmqadmin.Result{Output: rabbitmqadmin.Notices()[key]}, nil
+		}
+	}
+	o, err := complete(given)
+	if err != nil {
+		return result, err
+	}
+	b, err := newBroker(o)
+	if err != nil {
+		return result, err
+	}
+	defer b.client.CloseIdleConnections()
+	path := outputPath(words)
+	if path != "" && (files.IsDirectory(path) || !files.IsDirectory(filepath.Dir(path))) {
+		return result, fmt.Errorf("%s: name a file in a directory that exists", path)
+	}
+	input, err := files.Await(ctx, func() ([]byte, error) { return readInput(words, in) })
+	if err != nil {
+		return result, err
+	}
+	result = rabbitmqadmin.Run(rabbitmqadmin.Command{Words: words, Options: o, Input: input},
+		func(method, path string, body []byte) (int, []byte, error) { return b.send(ctx, method, path, body) })
+	if result.Error != "" || path == "" {
+		return result, nil
+	}
+	return result, files.WriteAtomically(path, func(w io.Writer) error {
+		_, err := w.Write(result.File)
+		return err
+	})
+}
+
+// readInput returns the file of import, or the standard input of a publish without a payload.
+func readInput(words []string, in io.Reader) ([]byte, error) {
+	isPayload := func(word string) bool { return strings.HasPrefix(word, "payload=") }
+	switch {
+	case len(words) == 2 && words[0] == "import":
+		return os.ReadFile(words[1])
+	case len(words) > 0 && words[0] == "publish" && !slices.ContainsFunc(words, isPayload):
+		return io.ReadAll(in)
+	}
+	return nil, nil
+}
+
+// outputPath returns the file that a command writes, or "".
+func outputPath(words []string) (path string) {
+	if len(words) == 2 && words[0] == "export" {
+		return words[1]
+	}
+	for _, word := range words {
+		if value, is := strings.CutPrefix(word, "payload_file="); is && words[0] == "get" {
+			path = value
+		}
+	}
+	return path
+}
