@@ -132,6 +132,10 @@ page-scale: build ## measure the page with 50,000 queues and 5,000 connections (
 smoke: build ## other client libraries against our broker
 	$(GO) run ./internal/launch/with -binary ./$(BINARY) -- internal/systemtest/smoke/run
 
+.PHONY: first-programs
+first-programs: build ## run the programs of docs/first-program.md, with TLS and restarts (root installs their libraries)
+	$(GOTEST) -count=1 -v -parallel 6 ./internal/systemtest/programs -binary $(abspath $(BINARY))
+
 sim: ## simulate SEEDS clusters, or only SEED, for STEPS steps each
 	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
 

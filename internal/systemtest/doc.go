@@ -4,6 +4,7 @@
 //	beside       comparison of our replies with RabbitMQ's       make rabbitmq
 //	conformance  the integration tests of rabbitmq/amqp091-go    make conformance
 //	smoke        five client libraries of other languages        make smoke
+//	programs     the programs of docs/first-program.md           make first-programs
 //	crashtest    one broker, killed under load                   make crash
 //	storagetest  one broker, whose disk fills up and recovers    make storage
 //	testcluster  three brokers with faults; package client       make faults, chaos,

@@ -62,6 +62,16 @@ func (a *Authority) IssueUntil(name string, end time.Time) Certificate {
 	})
 }
 
+// IssueForHost creates a server certificate that is valid for the given DNS name, but not for
+// 127.0.0.1.
+func (a *Authority) IssueForHost(host string) Certificate {
+	a.t.Helper()
+	return a.issue(host, &x509.Certificate{
+		DNSNames: []string{host}, KeyUsage: x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
+}
+
 // Roots returns a pool that trusts only this authority.
 func (a *Authority) Roots() *x509.CertPool {
 	roots := x509.NewCertPool()

@@ -1,0 +1,107 @@
+//go:build unix
+
+package programs
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+)
+
+var binary = flag.String("binary", "", "path of the mirrormq program")
+
+// broker is a broker that keeps its data and its ports when it is started again. The test itself
+// always uses the port without TLS.
+type broker struct {
+	*launch.Broker
+	t          *testing.T
+	config     launch.Config
+	tlsAddress string
+}
+
+func newBroker(t *testing.T) *broker {
+	t.Helper()
+	port, err := launch.FreePort()
+	must(t, err)
+	return &broker{t: t, config: launch.Config{Dir: t.TempDir()}, tlsAddress: fmt.Sprintf("127.0.0.1:%d", port)}
+}
+
+func (b *broker) start(args ...string) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	defer cancel()
+	b.config.Args = args
+	started, err := launch.Start(ctx, launch.MirrorMQ{Binary: *binary}, b.config)
+	must(b.t, err)
+	b.t.Cleanup(started.Kill)
+	b.Broker, b.config = started, started.Config
+}
+
+func (b *broker) startWithTLS(c testcert.Certificate) {
+	b.t.Helper()
+	b.start("--amqps", b.tlsAddress, "--tls-cert", c.CertFile, "--tls-key", c.KeyFile)
+}
+
+// crash freezes the broker for longer than a program's pause between messages, and then kills it.
+// So the program has published a message that the broker never reads.
+func (b *broker) crash() {
+	b.t.Helper()
+	must(b.t, syscall.Kill(b.PID(), syscall.SIGSTOP))
+	<-time.After(2 * time.Second)
+	b.Kill()
+}
+
+func (b *broker) channel() *amqp.Channel {
+	b.t.Helper()
+	connection, err := amqp.Dial(b.URL())
+	must(b.t, err)
+	b.t.Cleanup(func() { _ = connection.Close() }) // The broker may be gone.
+	channel, err := connection.Channel()
+	must(b.t, err)
+	return channel
+}
+
+// holdOrders takes the next n orders away from the program's consumer, and never acks them. So the
+// program can receive them only after a restart, from the broker's disk.
+func (b *broker) holdOrders(n int) {
+	b.t.Helper()
+	deliveries, err := b.channel().Consume("orders", "", false, false, false, false, amqp.Table{"x-priority": 1})
+	must(b.t, err)
+	for range n {
+		select {
+		case d := <-deliveries:
+			if d.DeliveryMode != amqp.Persistent {
+				b.t.Fatalf("%q has the delivery mode %d, want a persistent message", d.Body, d.DeliveryMode)
+			}
+		case <-time.After(patience):
+			b.t.Fatalf("waited %s for the program to publish", patience)
+		}
+	}
+}
+
+// request sends a request to the HTTP API. It must succeed.
+func (b *broker) request(method, path, body string) *http.Response {
+	b.t.Helper()
+	request, err := http.NewRequestWithContext(b.t.Context(), method, b.HTTPURL()+path, strings.NewReader(body))
+	must(b.t, err)
+	request.Close = true
+	request.SetBasicAuth("guest", "guest")
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	must(b.t, err)
+	b.t.Cleanup(func() { _ = response.Body.Close() })
+	if response.StatusCode >= http.StatusMultipleChoices {
+		b.t.Fatalf("%s %s: %s, want success", method, path, response.Status)
+	}
+	return response
+}
