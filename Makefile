@@ -36,7 +36,7 @@ PLAY ?= all
 # make released: the name of BINARY's release.
 RELEASE ?=
 # make packages: the package kinds and platforms, all by default.
-KINDS ?= archives,deb,rpm,image,sbom
+KINDS ?= archives,deb,rpm,image,image-rabbitmq,sbom
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
@@ -226,7 +226,7 @@ scaling: build ## measure a message's cost by the number of cores, queues and co
 
 .PHONY: packages packages-same installed
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
-packages: ## build the release files into dist: archives, .deb, .rpm, a container image
+packages: ## build the release files into dist: archives, .deb, .rpm, container images
 	cd packaging && $(GO) run . -out ../dist -kinds $(KINDS) -platforms $(PLATFORMS) $(if $(VERSION),-version $(VERSION))
 
 packages-same: export CGO_ENABLED = 0

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,15 +34,33 @@ http: 0.0.0.0:15672
 prometheus: 0.0.0.0:15692
 `
 
-// image builds one multi-architecture image, as a tar of an OCI layout that skopeo, podman and
-// others can read.
-func image(r *release, out string) ([]string, error) {
+// imageContent returns the files of an image for one platform, and how a container runs them.
+type imageContent func(p program) ([]layerEntry, v1.Config, error)
+
+// layerEntry is a file, a directory (its name ends with a slash) or a symbolic link in an image.
+type layerEntry struct {
+	name    string
+	mode    int64 // with fs.ModeSymlink for a link
+	owner   int
+	content []byte // the target, for a link
+}
+
+func link(name, target string) layerEntry {
+	return layerEntry{name, int64(fs.ModeSymlink) | 0o777, 0, []byte(target)}
+}
+
+// image builds the image that holds only the program.
+func image(r *release, out string) ([]string, error) { return r.saveImage(out, "", r.plainContent) }
+
+// saveImage builds one multi-architecture image, as a tar of an OCI layout that skopeo, podman and
+// others can read. The suffix ends the image's tag and the name of its file.
+func (r *release) saveImage(out, suffix string, content imageContent) ([]string, error) {
 	index := v1.ImageIndex(mutate.IndexMediaType(empty.Index, types.OCIImageIndex))
 	for _, p := range r.programs {
 		if p.system != "linux" {
 			continue
 		}
-		img, err := r.imageFor(p)
+		img, err := r.imageFor(p, content)
 		if err != nil {
 			return nil, err
 		}
@@ -49,29 +68,33 @@ func image(r *release, out string) ([]string, error) {
 			Add: img, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: p.system, Architecture: p.processor}},
 		})
 	}
-	dir := filepath.Join(r.work, "image")
+	dir := filepath.Join(r.work, "image"+suffix)
 	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return nil, err
 	}
 	err = path.AppendIndex(index, layout.WithAnnotations(map[string]string{
-		"org.opencontainers.image.ref.name": r.tag(), "io.containerd.image.name": imageName + ":" + r.tag(),
+		"org.opencontainers.image.ref.name": r.tag() + suffix, "io.containerd.image.name": imageName + ":" + r.tag() + suffix,
 	}))
 	if err != nil {
 		return nil, err
 	}
-	return save(out, "mirrormq_"+r.version+"_image.tar", func(w io.Writer) error { return r.tarDirectory(w, dir) })
+	return save(out, "mirrormq_"+r.version+"_image"+suffix+".tar", func(w io.Writer) error { return r.tarDirectory(w, dir) })
 }
 
 // tag returns the version as a valid image tag.
 func (r *release) tag() string { return strings.ReplaceAll(r.version, "+", "-") }
 
-func (r *release) imageFor(p program) (v1.Image, error) {
-	content, err := r.layer(p)
+func (r *release) imageFor(p program, content imageContent) (v1.Image, error) {
+	entries, running, err := content(p)
 	if err != nil {
 		return nil, err
 	}
-	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil },
+	files, err := r.layer(entries)
+	if err != nil {
+		return nil, err
+	}
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil },
 		tarball.WithMediaType(types.OCILayer), tarball.WithCompression(compression.GZip))
 	if err != nil {
 		return nil, err
@@ -86,46 +109,40 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 		return nil, err
 	}
 	config = config.DeepCopy()
-	r.configure(config, p)
+	config.OS, config.Architecture, config.Created = p.system, p.processor, v1.Time{Time: r.time}
+	config.Config = running
+	config.Config.Labels = map[string]string{
+		"org.opencontainers.image.title": "MirrorMQ", "org.opencontainers.image.description": summary,
+		"org.opencontainers.image.version": r.version, "org.opencontainers.image.revision": r.revision,
+		"org.opencontainers.image.created": r.time.Format("2006-01-02T15:04:05Z"), "org.opencontainers.image.licenses": license,
+		"org.opencontainers.image.source": homepage, "org.opencontainers.image.url": homepage,
+	}
+	maps.Copy(config.Config.Labels, running.Labels)
 	return mutate.ConfigFile(img, config)
 }
 
-// configure sets how a container runs the program.
-func (r *release) configure(config *v1.ConfigFile, p program) {
-	config.OS, config.Architecture, config.Created = p.system, p.processor, v1.Time{Time: r.time}
-	config.Config = v1.Config{
+// plainConfig returns how a container runs the program.
+func plainConfig() v1.Config {
+	return v1.Config{
 		User: "65532:65532", WorkingDir: "/var/lib/mirrormq",
 		Entrypoint: []string{"/usr/bin/mirrormq"}, Cmd: []string{"serve"},
 		Env:          []string{"PATH=/usr/bin:/usr/lib/mirrormq/bin", "MIRRORMQ_CONFIG=/etc/mirrormq/mirrormq.yaml"},
 		Volumes:      map[string]struct{}{"/var/lib/mirrormq": {}},
 		ExposedPorts: map[string]struct{}{"5672/tcp": {}, "15672/tcp": {}, "15692/tcp": {}},
-		Labels: map[string]string{
-			"org.opencontainers.image.title": "MirrorMQ", "org.opencontainers.image.description": summary,
-			"org.opencontainers.image.version": r.version, "org.opencontainers.image.revision": r.revision,
-			"org.opencontainers.image.created": r.time.Format("2006-01-02T15:04:05Z"), "org.opencontainers.image.licenses": license,
-			"org.opencontainers.image.source": homepage, "org.opencontainers.image.url": homepage,
-		},
 	}
 }
 
-// layer returns an uncompressed layer with the program and the system files that it needs.
-func (r *release) layer(p program) ([]byte, error) {
+// plainContent returns the program and the system files that it needs.
+func (r *release) plainContent(p program) ([]layerEntry, v1.Config, error) {
 	program, err := os.ReadFile(p.path)
 	if err != nil {
-		return nil, err
+		return nil, v1.Config{}, err
 	}
 	license, err := os.ReadFile(r.source("LICENSE"))
 	if err != nil {
-		return nil, err
+		return nil, v1.Config{}, err
 	}
-	var layer bytes.Buffer
-	archive := tar.NewWriter(&layer)
-	for _, f := range []struct {
-		name    string
-		mode    int64
-		owner   int
-		content []byte
-	}{
+	return []layerEntry{
 		{"etc/", 0o755, 0, nil},
 		{"etc/group", 0o644, 0, []byte("root:x:0:\nmirrormq:x:65532:\n")},
 		{"etc/mirrormq/", 0o755, 0, nil},
@@ -145,22 +162,28 @@ func (r *release) layer(p program) ([]byte, error) {
 		{"var/", 0o755, 0, nil},
 		{"var/lib/", 0o755, 0, nil},
 		{"var/lib/mirrormq/", 0o750, user, nil}, // A new volume inherits this owner and mode.
-	} {
-		header := &tar.Header{Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, ModTime: r.time}
-		if strings.HasSuffix(f.name, "/") {
+		link("usr/lib/mirrormq/bin/rabbitmqctl", "/usr/bin/mirrormq"),
+		link("usr/lib/mirrormq/bin/rabbitmq-diagnostics", "/usr/bin/mirrormq"),
+	}, plainConfig(), nil
+}
+
+// layer returns an uncompressed layer with the entries, in their order.
+func (r *release) layer(entries []layerEntry) ([]byte, error) {
+	var layer bytes.Buffer
+	archive := tar.NewWriter(&layer)
+	for _, e := range entries {
+		header := &tar.Header{Name: e.name, Mode: e.mode & 0o7777, Uid: e.owner, Gid: e.owner, ModTime: r.time}
+		switch {
+		case strings.HasSuffix(e.name, "/"):
 			header.Typeflag = tar.TypeDir
+		case e.mode&int64(fs.ModeSymlink) != 0:
+			header.Typeflag, header.Linkname, e.content = tar.TypeSymlink, string(e.content), nil
 		}
-		if err := addToTar(archive, header, f.content); err != nil {
+		if err := addToTar(archive, header, e.content); err != nil {
 			return nil, err
 		}
 	}
-	for _, name := range []string{"rabbitmqctl", "rabbitmq-diagnostics"} {
-		header := &tar.Header{Typeflag: tar.TypeSymlink, Name: "usr/lib/mirrormq/bin/" + name, Linkname: "/usr/bin/mirrormq", Mode: 0o777, ModTime: r.time}
-		if err := addToTar(archive, header, nil); err != nil {
-			return nil, err
-		}
-	}
-	err = archive.Close()
+	err := archive.Close()
 	return layer.Bytes(), err
 }
 

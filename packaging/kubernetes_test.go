@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	v1 "github.com/google/go-containerregistry/pkg/v1"
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
@@ -119,18 +118,17 @@ func TestManifestReferencesResolve(t *testing.T) {
 }
 
 func TestKubernetesSettingsMatchTheImage(t *testing.T) {
-	config := new(v1.ConfigFile)
-	new(release).configure(config, program{})
+	config := plainConfig()
 	spec := readManifests(t).set.Spec.Template.Spec
 	container, as := spec.Containers[0], spec.SecurityContext
-	if runs := fmt.Sprintf("%d:%d", *as.RunAsUser, *as.RunAsGroup); runs != config.Config.User || *as.FSGroup != *as.RunAsGroup {
-		t.Errorf("the pod runs as %s and its volume belongs to group %d; want both to match the image's user %s", runs, *as.FSGroup, config.Config.User)
+	if runs := fmt.Sprintf("%d:%d", *as.RunAsUser, *as.RunAsGroup); runs != config.User || *as.FSGroup != *as.RunAsGroup {
+		t.Errorf("the pod runs as %s and its volume belongs to group %d; want both to match the image's user %s", runs, *as.FSGroup, config.User)
 	}
-	if len(container.Command) > 0 || container.Args[0] != config.Config.Cmd[0] {
-		t.Errorf("the container runs %q %q, want the image's command %q %q", container.Command, container.Args, config.Config.Entrypoint, config.Config.Cmd)
+	if len(container.Command) > 0 || container.Args[0] != config.Cmd[0] {
+		t.Errorf("the container runs %q %q, want the image's command %q %q", container.Command, container.Args, config.Entrypoint, config.Cmd)
 	}
 	for _, mount := range container.VolumeMounts {
-		if _, is := config.Config.Volumes[mount.MountPath]; !is {
+		if _, is := config.Volumes[mount.MountPath]; !is {
 			t.Errorf("the image declares no volume at %s", mount.MountPath)
 		}
 	}

@@ -1,8 +1,9 @@
-// Command packaging builds the release files: archives, deb and rpm packages, a container image,
+// Command packaging builds the release files: archives, deb and rpm packages, two container images,
 // software bills of materials, and checksums. `make packages` calls it.
 //
-// It needs only Go, and no container engine. The build is reproducible: all files get the timestamp
-// in SOURCE_DATE_EPOCH, which the Makefile takes from the commit.
+// It needs Go, and no container engine. The image that replaces RabbitMQ's also needs apt, which
+// downloads its shell and tools. The build is reproducible, given the same versions of those tools:
+// all files get the timestamp in SOURCE_DATE_EPOCH, which the Makefile takes from the commit.
 //
 // The command is a separate module, so that users of the SDK don't inherit the command's dependencies.
 package main
@@ -26,13 +27,15 @@ import (
 // and returns their names.
 type maker func(r *release, out string) (names []string, err error)
 
-var makers = map[string]maker{"archives": archives, "deb": debs, "rpm": rpms, "image": image, "sbom": sboms}
+var makers = map[string]maker{
+	"archives": archives, "deb": debs, "rpm": rpms, "image": image, "image-rabbitmq": rabbitmqImage, "sbom": sboms,
+}
 
 func main() {
 	var r release
 	out := flag.String("out", "dist", "output `directory`; created if missing")
-	kinds := flag.String("kinds", "archives,deb,rpm,image,sbom", "`kinds` of package to build")
-	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to build for; deb, rpm and image are built only for Linux")
+	kinds := flag.String("kinds", "archives,deb,rpm,image,image-rabbitmq,sbom", "`kinds` of package to build")
+	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to build for; deb, rpm and the images are built only for Linux")
 	flag.StringVar(&r.root, "source", "..", "`directory` of the source")
 	flag.StringVar(&r.setVersion, "version", "", "the `version`, if the source is not in a repository")
 	flag.StringVar(&r.prebuilt, "binary", "", "package this program at `path` for this machine's platform, instead of building one")
@@ -48,7 +51,7 @@ func main() {
 func run(ctx context.Context, r *release, out string, kinds, platforms []string) error {
 	for _, kind := range kinds {
 		if makers[kind] == nil {
-			return fmt.Errorf("unknown kind %q: want archives, deb, rpm, image or sbom", kind)
+			return fmt.Errorf("unknown kind %q: want archives, deb, rpm, image, image-rabbitmq or sbom", kind)
 		}
 	}
 	var err error

@@ -70,11 +70,35 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	if sums[0] != sums[1] {
 		t.Errorf("the checksums of two builds differ; first\n%s\nthen\n%s", sums[0], sums[1])
 	}
-	if n := strings.Count(sums[0], "\n"); n != len(kinds) {
-		t.Errorf("SHA256SUMS lists %d files, want %d:\n%s", n, len(kinds), sums[0])
+	files := len(kinds) + 1 // The kind image-rabbitmq also writes a bill of materials.
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		files -= 2
+	} else {
+		checkToolsAreListed(t, out)
+	}
+	if n := strings.Count(sums[0], "\n"); n != files {
+		t.Errorf("SHA256SUMS lists %d files, want %d:\n%s", n, files, sums[0])
 	}
 	checkImage(t, out)
 	checkRPM(t, out)
+}
+
+// checkToolsAreListed checks that the second image's bill of materials names its system packages.
+func checkToolsAreListed(t *testing.T, out string) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(out, "*_image-rabbitmq.cdx.json"))
+	if err != nil || len(names) != 1 {
+		t.Fatalf("found bills of materials %q (%v), want one", names, err)
+	}
+	text, err := os.ReadFile(names[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"/bash-static@", "/busybox-static@", "/dash@", "/libc6@", "glibc (= ", "pkg:golang/std@"} {
+		if !strings.Contains(string(text), want) {
+			t.Errorf("%s should contain %q", names[0], want)
+		}
+	}
 }
 
 // checkRPM checks that the broker owns its data directory and can read its configuration, and that

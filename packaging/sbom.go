@@ -21,16 +21,19 @@ func sboms(r *release, out string) (names []string, err error) {
 		return nil, err
 	}
 	for _, p := range r.programs {
-		list := r.contents(p, page)
-		made, err := save(out, r.name(p)+".cdx.json", func(w io.Writer) error {
-			return cyclonedx.NewBOMEncoder(w, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(list)
-		})
+		made, err := saveSBOM(out, r.name(p), r.contents(p, page))
 		if err != nil {
 			return nil, err
 		}
 		names = append(names, made...)
 	}
 	return names, nil
+}
+
+func saveSBOM(out, name string, list *cyclonedx.BOM) ([]string, error) {
+	return save(out, name+".cdx.json", func(w io.Writer) error {
+		return cyclonedx.NewBOMEncoder(w, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(list)
+	})
 }
 
 // pageParts returns the npm packages that are bundled in the operators' web page.

@@ -1,0 +1,11 @@
+#!/bin/sh
+# Runs its arguments. If root starts the broker, the broker runs as rabbitmq and gets the volume.
+set -eu
+case "$(id -u) ${1##*/} ${2-}" in
+"0 rabbitmq-server "* | "0 mirrormq serve")
+    # A file that is mounted read-only keeps its owner. The broker reports it if that matters.
+    find /var/lib/rabbitmq /var/log/rabbitmq ! -user rabbitmq -exec chown -h rabbitmq:rabbitmq {} + 2>/dev/null || true
+    exec gosu rabbitmq "$@"
+    ;;
+esac
+exec "$@"
