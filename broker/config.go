@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -12,15 +11,12 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/address"
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/machine"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -127,8 +123,13 @@ type Config struct {
 	// AdminUser and AdminPassword create a first administrator, for brokers that can't be reached
 	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
-	// LoadDefinitions is a definitions file in RabbitMQ's export format. It is applied before clients
-	// are served, unless it has the same content as the last file that the cluster applied. Default: none.
+	// Seed changes the first user and vhost of a new cluster. Default: no change.
+	Seed Seed
+	// RemoteGuest lets the user guest log in from any address. Default: from loopback only.
+	RemoteGuest bool
+	// LoadDefinitions is a definitions file in RabbitMQ's export format, or a directory of such files.
+	// It is applied before clients are served, unless it has the same content as the last file that
+	// the cluster applied. Default: none.
 	LoadDefinitions string
 	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
@@ -199,19 +200,6 @@ func machineMemory() int64 {
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int64(stats.Sys) * 8
-}
-
-// readDefinitions reads the file c.LoadDefinitions.
-func (c Config) readDefinitions() (f definitions.StartupConfig, _ error) {
-	text, err := savedtext.ReadFile(c.LoadDefinitions, admin.MaxDefinitions)
-	if err != nil {
-		return f, fmt.Errorf("%w: %w", ErrDefinitions, err)
-	}
-	f.Path, f.Hash = c.LoadDefinitions, fmt.Sprintf("%x", sha256.Sum256(text))
-	if f.File, err = admin.ReadDefinitions(text); err != nil {
-		return f, fmt.Errorf("%w: %s: %w", ErrDefinitions, f.Path, err)
-	}
-	return f, nil
 }
 
 // withOpened adjusts the configuration of a broker that started standalone and was later opened to

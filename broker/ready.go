@@ -81,27 +81,6 @@ func retryOnTimeout(do func() error) error {
 	}
 }
 
-// loadDefinitions creates the configured first administrator, and applies Config.LoadDefinitions.
-func (b *Broker) loadDefinitions(ctx context.Context) error {
-	newUser := ""
-	err := retryOnTimeout(func() error {
-		made, err := b.metadata.MakeFirstUser(ctx, b.config.AdminUser, b.config.AdminPassword)
-		if made && err == nil {
-			newUser = b.config.AdminUser
-		}
-		return err
-	})
-	if err != nil || b.config.LoadDefinitions == "" {
-		return err
-	}
-	file, err := b.config.readDefinitions()
-	if err != nil {
-		return err
-	}
-	file.NewUser = newUser
-	return retryOnTimeout(func() error { return b.newDefinitions().Load(ctx, b.life, file) })
-}
-
 // awaitLeaders waits until every group with a majority has a leader, and this broker's in-memory
 // group is ready.
 func (b *Broker) awaitLeaders(ctx context.Context) error {

@@ -47,7 +47,7 @@ func (c Config) validate() error {
 	if _, known := fsyncPolicies[c.Fsync]; !known {
 		refuse("fsync %q: want always, interval or never", c.Fsync)
 	}
-	errs = append(errs, validFirstUser(c.AdminUser, c.AdminPassword))
+	errs = append(errs, validFirstUser(c.AdminUser, c.AdminPassword), c.validateSeed())
 	if c.LoadDefinitions != "" {
 		_, err := c.readDefinitions()
 		errs = append(errs, err)

@@ -74,3 +74,6 @@ func (s *State) VerifyPassword(name, password string) bool {
 	}
 	return subtle.ConstantTimeCompare(how.hash(salt, password), is) == 1 && password != ""
 }
+
+// GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
+func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }

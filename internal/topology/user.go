@@ -28,8 +28,8 @@ func (u *User) HasTag(tag string) bool { return slices.Contains(u.Tags, tag) }
 // Manages reports whether the user can log in and manage users.
 func (u *User) Manages() bool { return u.HasTag(Administrator) && len(u.PasswordHash) > 0 }
 
-// Guest is the user with which every cluster begins. It can log in from loopback only,
-// whatever its password.
+// Guest is the user with which every cluster begins. By default it can log in from loopback
+// only, whatever its password.
 const Guest = "guest"
 
 // Permission holds a user's permissions in a vhost. Each is a regular expression (pattern.Matcher)

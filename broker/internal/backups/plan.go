@@ -141,15 +141,14 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 // guest is replaced by the backup's guest, if there is one.
 func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	same := func(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
-	first := topology.New().User(topology.Guest)
-	guest := now.User(topology.Guest)
-	p.dropsGuest = guest != nil && same(guest, first) && wanted.User(topology.Guest) == nil &&
+	unmodified := now.GuestHasDefaultPassword() && slices.Equal(now.User(topology.Guest).Tags, []string{topology.Administrator})
+	p.dropsGuest = unmodified && wanted.User(topology.Guest) == nil &&
 		slices.ContainsFunc(wanted.Users(), (*topology.User).Manages)
 	replaced := make(map[string]bool)
 	for _, u := range wanted.Users() {
 		existing := now.User(u.Name)
 		switch {
-		case existing == nil, u.Name == topology.Guest && same(existing, first) && !same(existing, u):
+		case existing == nil, u.Name == topology.Guest && unmodified && !same(existing, u):
 			replaced[u.Name] = true
 			p.users = append(p.users, *u)
 		case same(existing, u), u.Name == by:

@@ -25,7 +25,7 @@ func (p *plan) planUsers(d *File) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The guest user's password may be replaced as long as it is still the default password.
-		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && existing.SameHash(p.defaults.User(topology.Guest))
+		first := u.Name == p.options.New || u.Name == topology.Guest && p.now.GuestHasDefaultPassword()
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing

@@ -66,6 +66,27 @@ func (p Position) String() string {
 	return b.String()
 }
 
+// Append adds the objects of another file. Their positions get the given name as a prefix.
+func (d *File) Append(name string, other *File) {
+	appendSection(&d.Vhosts, name, other.Vhosts)
+	appendSection(&d.Users, name, other.Users)
+	appendSection(&d.Permissions, name, other.Permissions)
+	appendSection(&d.TopicPermissions, name, other.TopicPermissions)
+	appendSection(&d.Policies, name, other.Policies)
+	appendSection(&d.Limits, name, other.Limits)
+	appendSection(&d.Parameters, name, other.Parameters)
+	appendSection(&d.Queues, name, other.Queues)
+	appendSection(&d.Exchanges, name, other.Exchanges)
+	appendSection(&d.Bindings, name, other.Bindings)
+}
+
+func appendSection[T any](to *[]Defined[T], name string, section []Defined[T]) {
+	for _, one := range section {
+		one.At.Section = name + ": " + one.At.Section
+		*to = append(*to, one)
+	}
+}
+
 // Transient returns those queues and exchanges that don't survive a restart, with their bindings. It
 // considers only the selected vhosts.
 func (d *File) Transient(vhosts func(name string) bool) *File {

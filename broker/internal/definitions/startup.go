@@ -30,6 +30,8 @@ type StartupConfig struct {
 	File *File
 	// Hash is passed on as Options.Hash, and NewUser as Options.New.
 	Hash, NewUser string
+	// Then is called once the file is in effect, which may be after Load has returned. It may be nil.
+	Then func(context.Context) error
 }
 
 // Load applies a file, unless the cluster has already applied it. If some broker runs a release that
@@ -61,7 +63,8 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 		return err
 	}
 	s.Metadata.View(func(t *topology.State) {
-		if t.Definitions() != o.Hash {
+		// If another broker has just applied the file, creating the first user may have undone a part of it.
+		if t.Definitions() != o.Hash || f.NewUser != "" {
 			return
 		}
 		o.Hash = ""
@@ -76,6 +79,9 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	}
 	if err == nil && (o.Hash != "" || done.Made > 0) {
 		s.Logger.Info("definitions applied", "file", f.Path, "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))
+	}
+	if err == nil && f.Then != nil {
+		return f.Then(ctx)
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (m *Store) verify(user, password string, remote net.Addr) error {
 
 // Admit returns nil if the user may connect from remote.
 func (m *Store) Admit(user string, remote net.Addr) error {
-	if user == topology.Guest && !cluster.IsLoopback(remote) {
+	if user == topology.Guest && !m.remoteGuest.Load() && !cluster.IsLoopback(remote) {
 		return errLoopback
 	}
 	return nil

@@ -61,6 +61,7 @@ type Store struct {
 	assignments assignments
 	alarm       memoryAlarm
 	logins      logins
+	remoteGuest atomic.Bool // see AdmitRemoteGuest
 	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
 	// client waits for them any more.
 	abandoned atomic.Int64

@@ -1,0 +1,117 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Seed describes the first user and vhost of a new cluster, like RabbitMQ's default_… settings. The
+// user is Config.AdminUser, or guest if that is empty. A Seed is applied once: it is ignored after
+// any change to the users.
+type Seed struct {
+	// GuestPassword is the password of guest. Default "guest".
+	GuestPassword string
+	// NoGuest removes guest, unless Config.LoadDefinitions defines that user.
+	NoGuest bool
+	// Vhost is created in place of "/". Default "/".
+	Vhost string
+	// Tags lists the user's tags, separated by commas. Default "administrator"; "-" for none.
+	Tags string
+	// Configure, Write and Read are the user's permissions in Vhost. Default ".*".
+	Configure, Write, Read string
+}
+
+// firstUser returns the first user and its permissions, with the defaults filled in.
+func (c Config) firstUser() (topology.User, topology.Permission) {
+	s, u := c.Seed, topology.User{Name: cmp.Or(c.AdminUser, topology.Guest)}
+	if s.Tags != "-" {
+		u.Tags = strings.FieldsFunc(cmp.Or(s.Tags, topology.Administrator), func(r rune) bool { return r == ',' || r == ' ' })
+	}
+	return u, topology.Permission{
+		User: u.Name, Vhost: cmp.Or(s.Vhost, "/"), Configure: cmp.Or(s.Configure, ".*"), Write: cmp.Or(s.Write, ".*"), Read: cmp.Or(s.Read, ".*"),
+	}
+}
+
+func (c Config) validateSeed() error {
+	if c.Seed == (Seed{}) {
+		return nil
+	}
+	u, permission := c.firstUser()
+	switch {
+	case c.Seed.GuestPassword != "" && (c.AdminUser != "" || c.Seed.NoGuest):
+		return errors.New("guest password: there is no guest, because an admin user or no-guest is given")
+	case u.Name == topology.Guest && !u.HasTag(topology.Administrator):
+		return errors.New("default tags: guest needs the tag administrator; choose another name for the first user")
+	}
+	problem := cmp.Or(topology.CheckUser(&u), topology.CheckVhost(&topology.Vhost{Name: permission.Vhost}), topology.CheckPermission(&permission))
+	if problem != "" {
+		return fmt.Errorf("the first user or vhost: %s", problem)
+	}
+	return nil
+}
+
+// seed creates the first user, and returns its name. It returns "" if the users stay as they are.
+// keepGuest is true if the definitions define guest.
+func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
+	c := b.config
+	if c.Seed == (Seed{}) {
+		made, err := b.metadata.MakeFirstUser(ctx, c.AdminUser, c.AdminPassword)
+		if !made {
+			return "", err
+		}
+		return c.AdminUser, err
+	}
+	u, permission := c.firstUser()
+	s := metadata.Seed{Permission: permission, KeepGuest: keepGuest, KeepRoot: c.LoadDefinitions != ""}
+	if c.AdminUser != "" || !c.Seed.NoGuest {
+		u.PasswordHash = metadata.HashPassword(cmp.Or(c.AdminPassword, c.Seed.GuestPassword, "guest"))
+		s.User = &u
+	}
+	if made, err := b.metadata.Plant(ctx, s); !made {
+		return "", err
+	}
+	return u.Name, nil
+}
+
+// loadDefinitions creates the configured first user, and applies Config.LoadDefinitions.
+func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
+	c, definesGuest := b.config, false
+	var file definitions.StartupConfig
+	if c.LoadDefinitions != "" {
+		if file, err = c.readDefinitions(); err != nil {
+			return err
+		}
+		definesGuest = slices.ContainsFunc(file.File.Users, func(u definitions.Defined[definitions.User]) bool { return u.Is.Name == topology.Guest })
+	}
+	err = retryOnTimeout(func() (err error) {
+		file.NewUser, err = b.seed(ctx, definesGuest)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	switch {
+	case definesGuest && c.RemoteGuest: // Until the definitions are applied, guest may have the default password.
+		file.Then = func(context.Context) error {
+			b.metadata.AdmitRemoteGuest()
+			return nil
+		}
+	case c.RemoteGuest:
+		b.metadata.AdmitRemoteGuest()
+	}
+	if c.Seed.NoGuest && file.NewUser != "" && !definesGuest { // The definitions may bring the administrator that takes over.
+		file.Then = b.metadata.DropGuest
+	}
+	if c.LoadDefinitions == "" {
+		return nil
+	}
+	return retryOnTimeout(func() error { return b.newDefinitions().Load(ctx, b.life, file) })
+}
