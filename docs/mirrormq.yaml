@@ -18,6 +18,10 @@ data: /var/lib/mirrormq
 # The broker's name, by default the host name. It must not change.
 #name: b1
 
+# Read RabbitMQ's files in this directory and its variables, and use its defaults. All other keys
+# take precedence. See docs/migrating.md.
+#rabbitmq-config: /etc/rabbitmq
+
 # ---- Listeners
 
 # AMQP, and the HTTP API with metrics and health. The defaults accept only local clients. Use
@@ -49,8 +53,25 @@ data: /var/lib/mirrormq
 #admin-password-file: /etc/mirrormq/admin-password
 #admin-password: secret
 
-# Vhosts, users, queues and policies in RabbitMQ's export format. Missing objects are created, and
-# a changed file is applied again. Use the same file on all brokers.
+# At the first start only: the vhost that replaces /, and the tags and permissions of the first
+# user, which is admin-user or guest.
+#default-vhost: /
+#default-tags: administrator
+#default-configure: .*
+#default-write: .*
+#default-read: .*
+
+# At the first start only: give guest another password, or remove guest unless load-definitions
+# defines that user.
+#guest-password: guest
+#no-guest: false
+
+# Let guest log in from other hosts.
+#remote-guest: false
+
+# Vhosts, users, queues and policies in RabbitMQ's export format: a file, or a directory of .json
+# files. Missing objects are created, and a changed file is applied again. Use the same file on all
+# brokers.
 #load-definitions: /etc/mirrormq/definitions.json
 
 # ---- When a message is confirmed

@@ -1,6 +1,9 @@
-// Package rabbitconf translates a rabbitmq.conf into flags for `mirrormq serve`. It also lists the
-// settings that have no matching flag, each with the reason, and marks those whose omission weakens
-// security. It reads files as RabbitMQ 3.13 does.
+// Package rabbitconf translates RabbitMQ's configuration into flags for `mirrormq serve`. It also lists
+// the settings that have no matching flag, each with the reason, and marks those whose omission weakens
+// security. It reads files and variables as RabbitMQ 3.13 and its container image do.
+//
+// Every source is first converted to settings with the keys of rabbitmq.conf: see Parse and
+// TranslateDirectory. One table of rules then translates all settings.
 package rabbitconf
 
 import (
@@ -14,15 +17,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// Setting is a line of a rabbitmq.conf.
+// Setting is a line of a rabbitmq.conf, or its equivalent from another source.
 type Setting struct {
-	File       string // "" for the main file
+	File       string // "" for the file given to Parse; the name of a variable if Line is 0
 	Line       int
 	Key, Value string
 }
 
-// Place returns the setting's line number. For an included file it adds the file's name.
-func (s Setting) Place() string { return strings.TrimSpace(fmt.Sprintf("%s line %d", s.File, s.Line)) }
+// Place returns the setting's file and line number, or its variable. It returns "" for a default.
+func (s Setting) Place() string {
+	if s.Line == 0 {
+		return s.File
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s line %d", s.File, s.Line))
+}
+
+// Label returns the setting's place and key. It omits the value, which may be a secret.
+func (s Setting) Label() string { return strings.Trim(s.Place()+", "+s.Key, ", ") }
 
 const (
 	maxFiles    = 1000    // maximum number of included files
@@ -31,9 +42,10 @@ const (
 )
 
 var (
-	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): only lines of the form key = value are read")
+	errErlang = errors.New("the file has the older format with Erlang terms (rabbitmq.config, advanced.config): terms are read only from files whose names end in .config")
 
 	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
+	firstWord   = regexp.MustCompile(`^[^\s:]*`)
 	validKey    = regexp.MustCompile(`^[!-~]+$`)
 	// quotedValue matches a value in single quotes, which may span lines. Double quotes are ordinary
 	// characters.
@@ -44,30 +56,67 @@ var (
 
 // Parse parses the given text, which is the content of the file at the given path, and also the files
 // that the text includes. If the file is named rabbitmq.conf, Parse also reads the directory conf.d
-// beside it. The last value of a key wins. If an include line matches no file, Parse returns that line
-// as a setting with the key "include".
+// and the file advanced.config beside it. The last value of a key wins. If an include line matches no
+// file, Parse returns that line as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
-	p, dir := &parser{index: make(map[string]int)}, filepath.Dir(path)
+	p, dir := &parser{}, filepath.Dir(path)
+	if filepath.Ext(path) == ".config" {
+		p.parseTerms("", text)
+		return p.settings, nil
+	}
 	if err := p.parse("", dir, text, 0); err != nil {
 		return nil, err
 	}
-	if filepath.Base(path) == "rabbitmq.conf" {
-		if _, err := p.include(filepath.Join(dir, "conf.d", "*.conf"), 1); err != nil {
-			return nil, err
-		}
+	if filepath.Base(path) != "rabbitmq.conf" {
+		return p.settings, p.expandAll()
 	}
-	for i := range p.settings {
-		if err := p.expand(&p.settings[i], 0); err != nil {
-			return nil, err
-		}
+	if _, err := p.include(filepath.Join(dir, "conf.d", "*.conf"), 1); err != nil {
+		return nil, err
 	}
-	return p.settings, nil
+	if err := p.expandAll(); err != nil {
+		return nil, err
+	}
+	err := p.readTerms(filepath.Join(dir, "advanced.config"))
+	return p.settings, err
 }
 
 type parser struct {
 	settings []Setting
-	index    map[string]int // maps a key to its position in settings
 	files    int            // number of files included so far
+	index    map[string]int // maps a key to its position in settings
+}
+
+// put adds a setting, in place of any earlier one with the same key.
+func (p *parser) put(s Setting) {
+	if earlier, there := p.index[s.Key]; there {
+		p.settings[earlier] = s
+		return
+	}
+	if p.index == nil {
+		p.index = make(map[string]int)
+	}
+	p.index[s.Key] = len(p.settings)
+	p.settings = append(p.settings, s)
+}
+
+// drop removes the setting with the given key, and the settings below it.
+func (p *parser) drop(key string) {
+	all := p.settings
+	p.settings, p.index = nil, nil
+	for _, s := range all {
+		if !strings.HasPrefix(s.Key+".", key+".") {
+			p.add(s)
+		}
+	}
+}
+
+// add is like put, but keeps all settings that only report a problem, although they share a key.
+func (p *parser) add(s Setting) {
+	if s.Key == "include" || s.Key == unreadable || s.Key == skipped {
+		p.settings = append(p.settings, s)
+	} else {
+		p.put(s)
+	}
 }
 
 func (p *parser) parse(file, dir, text string, depth int) error {
@@ -86,7 +135,7 @@ func (p *parser) parse(file, dir, text string, depth int) error {
 				return err
 			} else if !found {
 				s.Key, s.Value = "include", included[1]
-				p.settings = append(p.settings, s)
+				p.add(s)
 			}
 		default:
 			rest, err = p.setting(s, dir, text)
@@ -105,7 +154,7 @@ func (p *parser) setting(s Setting, dir, text string) (rest string, err error) {
 	line, rest, _ := strings.Cut(text, "\n")
 	key, value, found := strings.Cut(line, "=")
 	if s.Key = strings.TrimSpace(key); !found || !validKey.MatchString(s.Key) {
-		return "", fmt.Errorf("want key = value, not %q", s.Key)
+		return "", fmt.Errorf("want key = value in the line that begins with %q", firstWord.FindString(s.Key)) // The rest may be a secret.
 	}
 	value, _, _ = strings.Cut(value, "#")
 	s.Value = strings.TrimSpace(value)
@@ -119,12 +168,7 @@ func (p *parser) setting(s Setting, dir, text string) (rest string, err error) {
 		}
 		s.Value = strings.TrimSuffix(content, "\n")
 	}
-	if earlier, there := p.index[s.Key]; there {
-		p.settings[earlier] = s
-	} else {
-		p.index[s.Key] = len(p.settings)
-		p.settings = append(p.settings, s)
-	}
+	p.put(s)
 	return rest, nil
 }
 
@@ -154,6 +198,15 @@ func (p *parser) include(pattern string, depth int) (found bool, err error) {
 		found = true
 	}
 	return found, nil
+}
+
+func (p *parser) expandAll() error {
+	for i := range p.settings {
+		if err := p.expand(&p.settings[i], 0); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expand replaces each $(NAME) in a value with the setting or the environment variable of that name.

@@ -8,13 +8,14 @@ import (
 
 // rule defines how a key is translated. A key that ends in ".*" matches all keys with that prefix.
 type rule struct {
-	key  string
-	flag string                                         // "" for none
-	into func(value string) (as string, problem string) // converts the value; if nil, the value is unchanged
-	why  string                                         // why there is no flag, or a note about the flag
-	do   func(*translator, Setting)                     // if set, replaces the default handling
-	// risky reports whether leaving the setting out weakens security. It is nil for settings that are
-	// always safe to leave out.
+	key     string
+	flag    string                                         // "" for none
+	into    func(value string) (as string, problem string) // converts the value; if nil, the value is unchanged
+	why     string                                         // why there is no flag, or a note about the flag
+	do      func(*translator, Setting)                     // if set, replaces the default handling
+	notable bool                                           // the operator should be told that the setting is left out
+	// This check reports whether leaving the setting out weakens security. It is nil for settings
+	// that are always safe to leave out.
 	risky func(*translator, Setting) bool
 }
 
@@ -28,15 +29,25 @@ func forbidsPasswords(t *translator, _ Setting) bool {
 	return !t.lists("auth_mechanisms.", "PLAIN", "AMQPLAIN")
 }
 
-// bypassesOwnUsers reports whether RabbitMQ's own user database is bypassed. That is the case if no
-// entry of auth_backends uses the backend "internal" for both authentication and authorization.
-func bypassesOwnUsers(t *translator, _ Setting) bool {
-	for key, value := range t.values {
-		if strings.HasPrefix(key, "auth_backends.") && strings.Count(key, ".") == 1 && strings.TrimPrefix(value, "rabbit_auth_backend_") == "internal" {
-			return false
+// ignore handles a setting that needs neither a flag nor a note.
+func ignore(*translator, Setting) {}
+
+// onlyIf returns a handler for a setting whose given value describes what the broker does anyway.
+func onlyIf(value, why string) func(*translator, Setting) {
+	return func(t *translator, s Setting) {
+		if s.Value != value {
+			t.leave(s, why)
 		}
 	}
-	return true
+}
+
+// relativeWatermark translates the share of memory, unless there is also a size, which wins.
+func relativeWatermark(t *translator, s Setting) {
+	if t.values["vm_memory_high_watermark.absolute"] != "" {
+		t.leave(s, "vm_memory_high_watermark.absolute takes precedence")
+	} else {
+		t.set("memory-high-watermark", s.Value, s, "")
+	}
 }
 
 func shortensSessions(_ *translator, s Setting) bool {
@@ -61,7 +72,7 @@ var rules = []rule{
 	{key: "listeners.ssl.*", do: listener("amqps")},
 	{key: "management.tcp.port", do: part("http", "15672")},
 	{key: "management.tcp.ip", do: part("http", "15672")},
-	{key: "management.listener.ssl", do: func(*translator, Setting) {}}, // See olderListener.
+	{key: "management.listener.ssl", do: ignore}, // See olderListener.
 	{key: "management.listener.port", do: olderListener},
 	{key: "management.listener.ip", do: olderListener},
 	{key: "management.listener.ssl_opts.*", do: deferTLS},
@@ -70,22 +81,31 @@ var rules = []rule{
 	{key: "management.ssl.*", do: deferTLS},
 	{key: "ssl_options.*", do: deferTLS},
 	{key: "include", why: "no file matches, so its settings are missing", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
-	{key: "default_user", do: func(t *translator, s Setting) { t.user = s }},
-	{key: "default_pass", do: func(t *translator, s Setting) { t.password = s }},
-	{key: "default_vhost", why: "/ exists by default; create other vhosts with definitions"},
-	{key: "default_user_tags.administrator", why: "the first user is an administrator", risky: unless("true")},
-	{key: "default_user_tags.*", why: "the first user is an administrator"},
-	{key: "default_permissions.*", why: "the first user may do everything", risky: unless(".*")},
-	{key: "default_users.*", why: "create users with definitions"},
+	{key: unreadable, do: func(t *translator, s Setting) {
+		t.Left = append(t.Left, Left{Setting{File: s.File, Line: s.Line}, s.Value, Risky})
+	}},
+	{key: skipped, do: func(t *translator, s Setting) { t.warn(Setting{File: s.File, Line: s.Line}, s.Value) }},
+	{key: nodeHost, do: part("amqp", "5672")},
+	{key: nodePort, do: part("amqp", "5672")},
+	{key: "default_user", do: deferSeed},
+	{key: "default_pass", do: deferSeed},
+	{key: "default_vhost", do: deferSeed},
+	{key: "default_user_tags.*", do: deferSeed},
+	{key: "default_permissions.configure", do: deferSeed},
+	{key: "default_permissions.write", do: deferSeed},
+	{key: "default_permissions.read", do: deferSeed},
+	{key: "default_users.*", why: "create users with definitions", notable: true},
 	{key: "default_limits.*", why: perVhost},
 	{key: "default_policies.*", why: "set an operator policy after creating the vhost"},
 	{key: "default_queue_type", why: perVhost},
-	{key: "loopback_users", why: "guest can log in from loopback only: create another user"},
-	{key: "loopback_users.guest", why: "guest can log in from loopback only: create another user"},
+	{key: "loopback_users", do: remoteGuest("none")},
+	{key: "loopback_users.guest", do: remoteGuest("false")},
 	{key: "loopback_users.*", why: "every user but guest can log in from other machines", risky: unless("false")},
 	{key: "load_definitions", flag: "load-definitions"},
 	{key: "management.load_definitions", flag: "load-definitions"},
-	{key: "definitions.local.path", flag: "load-definitions", why: "must be a file, not a directory"},
+	{key: "definitions.local.path", flag: "load-definitions"},
+	{key: "definitions.import_backend", do: onlyIf("local_filesystem", "load-definitions names a file")},
+	{key: "definitions.skip_if_unchanged", do: onlyIf("true", "unchanged definitions are always skipped")},
 	{key: "definitions.https.url", why: "the broker starts with guest, not with these users: save the file and name it in load-definitions", risky: unless()},
 	{key: "definitions.*", why: "load-definitions names a file"},
 	{key: "heartbeat", flag: "heartbeat", into: seconds},
@@ -95,7 +115,7 @@ var rules = []rule{
 	{key: "connection_max", flag: "max-connections", into: limit},
 	{key: "max_connections", flag: "max-connections", into: limit},
 	{key: "max_message_size", flag: "max-message-size", into: size},
-	{key: "vm_memory_high_watermark.relative", flag: "memory-high-watermark"},
+	{key: "vm_memory_high_watermark.relative", do: relativeWatermark},
 	{key: "vm_memory_high_watermark.absolute", flag: "memory-high-watermark", into: size},
 	{key: "vm_memory_high_watermark_paging_ratio", why: "messages are always on disk, and the newest are also in memory"},
 	{key: "vm_memory_calculation_strategy", why: tuned},
@@ -103,8 +123,13 @@ var rules = []rule{
 	{key: "disk_free_limit.absolute", flag: "disk-free-limit", into: size},
 	{key: "disk_free_limit.relative", why: "write disk-free-limit as a size: multiply the machine's memory by this number"},
 	{key: "cluster_formation.classic_config.nodes.*", do: func(t *translator, s Setting) { t.nodes = append(t.nodes, s) }},
-	{key: "cluster_formation.peer_discovery_backend", why: "list all brokers in --cluster, or some running brokers in --join"},
+	{key: "cluster_formation.peer_discovery_backend", do: peerDiscovery},
 	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
+	{key: distributionHost, do: ignore}, // See addBackbone.
+	{key: distributionPort, do: ignore},
+	{key: "distribution.listener.port_range.max", why: "the brokers use one port"},
+	{key: cookie, do: ignore},
+	{key: distributionProtocol, why: "set cluster-tls-cert, cluster-tls-key and cluster-tls-ca for TLS between brokers", risky: losesClusterTLS},
 	{key: "cluster_partition_handling", why: "brokers without a majority wait: nothing that was confirmed is lost, and neither side's data is discarded"},
 	{key: "cluster_partition_handling.*", why: "brokers without a majority wait"},
 	{key: "cluster_keepalive_interval", why: tuned},
@@ -117,6 +142,8 @@ var rules = []rule{
 	{key: "log.default.level", flag: "log-level", into: level},
 	{key: "log.console.formatter", flag: "log-format", into: format},
 	{key: "log.file.formatter", flag: "log-format", into: format},
+	{key: "log.console", do: onlyIf("true", onStderr)},
+	{key: "log.file", do: onlyIf("false", onStderr)},
 	{key: "log.*", why: onStderr},
 	{key: "collect_statistics", why: always},
 	{key: "collect_statistics_interval", why: "statistics are always current"},
@@ -127,6 +154,8 @@ var rules = []rule{
 	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
 	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
 	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
+	{key: "management.enable_uaa", why: "the page accepts passwords, and has no OAuth", risky: unless("false")},
+	{key: "management.path_prefix", why: "the page and the API are served at /", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
@@ -135,12 +164,22 @@ var rules = []rule{
 	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
 	{key: "prometheus.ssl.port", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
-	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions control access", risky: bypassesOwnUsers},
+	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions control access", risky: unless("internal", "rabbit_auth_backend_internal")},
 	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},
 	{key: "auth_ldap.*", why: "only the cluster's own users can log in"},
 	{key: "auth_http.*", why: "only the cluster's own users can log in"},
 	{key: "auth_oauth2.*", why: "only the cluster's own users can log in"},
 	{key: "ssl_cert_login_from", why: "a certificate lets a client connect, but does not identify its user"},
+	{key: "ssl_cert_login_san_type", why: "a certificate does not identify its user"},
+	{key: "ssl_cert_login_san_index", why: "a certificate does not identify its user"},
+	{key: "ssl_handshake_timeout", why: tuned},
+	{key: "ssl_allow_poodle_attack", why: "the broker uses TLS 1.2 and 1.3"},
+	{key: "ssl_options", do: onlyIf("none", "TLS options have keys that begin with ssl_options.")},
+	{key: "auth_cache.*", why: "only the cluster's own users can log in"},
+	{key: "anonymous_login_user", why: "there is no anonymous login"},
+	{key: "anonymous_login_pass", why: "there is no anonymous login"},
+	{key: "track_auth_attempt_source", why: "refused logins are logged with their address"},
+	{key: "trust_store.*", why: "every certificate that the CA signed is accepted", risky: unless()},
 	{key: "credential_validator.*", why: "any password that is not empty is accepted", risky: unless("rabbit_credential_validator_accept_everything")},
 	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; existing SHA-512 and MD5 hashes still work", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},
 	{key: "tcp_listen_options.*", why: tuned},
@@ -150,6 +189,7 @@ var rules = []rule{
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},
 	{key: "proxy_protocol", why: "the broker sees only the proxy's address, so guest can log in through a proxy on the same machine", risky: unless("false")},
+	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
 	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
 	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin}, {key: "shovel.*", why: noPlugin}, {key: "federation.*", why: noPlugin},
 }

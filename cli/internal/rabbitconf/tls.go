@@ -16,6 +16,9 @@ var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_
 func deferTLS(t *translator, s Setting) { t.tls = append(t.tls, s) }
 
 func (t *translator) listens(flag string) bool {
+	if address := t.given[flag]; address != "" {
+		return address != "-"
+	}
 	return slices.ContainsFunc(t.Flags, func(f Flag) bool { return f.Name == flag && f.Value != "-" })
 }
 
@@ -58,6 +61,8 @@ func (t *translator) addTLS() {
 			t.leaveRisky(s, !t.lists(prefix+"versions.", "tlsv1.2", "tlsv1.1", "tlsv1"), "clients can use both TLS 1.2 and 1.3")
 		case "ciphers":
 			t.leaveRisky(s, true, "clients can use all of Go's default ciphers")
+		case "verify_fun", "partial_chain", "crl_cache":
+			t.leaveRisky(s, true, "the broker can't run Erlang code to check certificates")
 		case "password":
 			t.leave(s, "the key must not be encrypted")
 		default:
@@ -79,7 +84,7 @@ func (t *translator) addClientCheck(s Setting, prefix, option string) {
 		t.leave(s, "clients need no certificate, so the broker asks for none")
 	case prefix != amqpTLS || !t.listens("amqps"):
 		t.leaveRisky(s, option == "verify", "https lets in clients without a certificate")
-	case t.values[prefix+"cacertfile"] == "":
+	case t.values[prefix+"cacertfile"] == "" && t.given["tls-client-ca"] == "":
 		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
 	case option == "cacertfile":
 		t.set("tls-client-ca", s.Value, s, "verify_peer: clients of amqps must show a certificate signed by this CA")

@@ -20,7 +20,7 @@ type Translation struct {
 // Flag is a setting that was translated to a flag of mirrormq serve.
 type Flag struct {
 	Name, Value string
-	From        Setting // Line is 0 if the flag reproduces a default of RabbitMQ
+	From        Setting // has no place if the flag reproduces a default of RabbitMQ
 	Note        string
 }
 
@@ -40,9 +40,11 @@ const (
 	Risky         // leaving the setting out weakens security
 )
 
-// Translate converts settings to flags of mirrormq serve.
-func Translate(settings []Setting) Translation {
-	t := &translator{values: make(map[string]string)}
+// Translate converts the settings of a file to flags of mirrormq serve.
+func Translate(settings []Setting) Translation { return (&translator{}).translate(settings) }
+
+func (t *translator) translate(settings []Setting) Translation {
+	t.values = make(map[string]string)
 	settings = slices.Clone(settings)
 	for i := range settings {
 		s := &settings[i]
@@ -56,6 +58,7 @@ func Translate(settings []Setting) Translation {
 	for _, s := range settings {
 		t.add(s)
 	}
+	t.addPlugins()
 	t.addTLS()
 	t.addUser()
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
@@ -71,6 +74,7 @@ func Translate(settings []Setting) Translation {
 		t.set("http", "127.0.0.1:15672", Setting{}, "for rabbitmqctl on this machine; - for none")
 	}
 	t.addCluster()
+	t.yieldToGiven()
 	slices.SortStableFunc(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
 	slices.SortStableFunc(t.Left, func(a, b Left) int { return comparePlaces(a.Setting, b.Setting) })
 	return t.Translation
@@ -81,8 +85,40 @@ type translator struct {
 	values map[string]string // all settings, by key
 	tls    []Setting         // see deferTLS
 	nodes  []Setting         // the cluster's nodes
-	// The settings default_user and default_pass; zero if absent.
-	user, password Setting
+	seed   []Setting         // the settings about the first user and vhost
+	// installation is nil if only a file is translated. The variables and plugins are then unknown.
+	installation *installation
+	given        map[string]string // the flags that take precedence, with their values
+	errs         []error           // settings that can't work
+}
+
+// supersedes lists the given flags that take precedence over a translated flag of another name.
+var supersedes = map[string][]string{
+	"cluster": {"join"}, "backbone": {"cluster", "nats"}, "cluster-secret": {"cluster-secret-file"},
+	"admin-password": {"admin-user", "admin-password-file"}, "guest-password": {"admin-user", "no-guest"},
+	"default-tags": {"admin-user"}, "default-configure": {"admin-user"}, "default-write": {"admin-user"}, "default-read": {"admin-user"},
+	"no-guest": {"guest-password"},
+}
+
+// yieldToGiven removes the flags that a given flag overrides.
+func (t *translator) yieldToGiven() {
+	t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool {
+		winner := t.firstGiven(append([]string{f.Name}, supersedes[f.Name]...)...)
+		if winner != "" && f.From.Place() != "" {
+			t.leave(f.From, "--"+winner+" takes precedence")
+		}
+		return winner != ""
+	})
+}
+
+// firstGiven returns the first of the flags that is given, or "".
+func (t *translator) firstGiven(flags ...string) string {
+	for _, flag := range flags {
+		if t.given[flag] != "" {
+			return flag
+		}
+	}
+	return ""
 }
 
 func (t *translator) has(flag string) bool {
@@ -99,7 +135,9 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 
 func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Harmless}) }
 
-// leaveRisky records an omitted setting. If risky is set, it marks the omission as a security risk.
+func (t *translator) warn(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Notable}) }
+
+// leaveRisky records an omitted setting. The boolean says whether the omission is a security risk.
 func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	if risky {
 		t.Left = append(t.Left, Left{s, why, Risky})
@@ -131,6 +169,8 @@ func (t *translator) add(s Setting) {
 		switch {
 		case r.do != nil:
 			r.do(t, s)
+		case r.notable:
+			t.warn(s, r.why)
 		case r.flag == "":
 			t.leaveRisky(s, r.risky != nil && r.risky(t, s), r.why)
 		default:
@@ -139,15 +179,18 @@ func (t *translator) add(s Setting) {
 				value, problem = r.into(s.Value)
 			}
 			if problem != "" {
-				t.Left = append(t.Left, Left{s, problem, Notable})
+				t.warn(s, problem)
 			} else {
 				t.set(r.flag, value, s, r.why)
 			}
 		}
 		return
 	}
-	t.leave(s, "MirrorMQ has no such setting")
+	t.leaveRisky(s, aboutSecurity.MatchString(s.Key), "MirrorMQ has no such setting")
 }
+
+// aboutSecurity matches text that can't be ignored safely, such as a misspelt default_password.
+var aboutSecurity = regexp.MustCompile(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|listener|interface`)
 
 // listener returns a handler that sets the named flag to a listener's address. A port without a
 // host means all interfaces.
@@ -251,49 +294,4 @@ func limit(value string) (string, string) {
 		return "", "there is a limit in any case, so the default applies"
 	}
 	return value, ""
-}
-
-// addUser translates default_user and default_pass to the first administrator. It needs both
-// settings.
-func (t *translator) addUser() {
-	user, password := t.user, t.password
-	why := ""
-	switch {
-	case user.Value == "guest", user.Line == 0 && password.Line > 0:
-		why = "guest exists by default, for loopback only: choose another name"
-	case strings.HasPrefix(password.Value, "encrypted:"):
-		why = "the password is encrypted: write it into a file, and name it with admin-password-file"
-	case user.Line > 0 && password.Value == "":
-		why = "there is no password: write it into a file, and name it with admin-password-file"
-	}
-	for _, s := range []struct {
-		flag string
-		from Setting
-		note string
-	}{{"admin-user", user, ""}, {"admin-password", password, "better in a file: admin-password-file"}} {
-		switch {
-		case s.from.Line == 0:
-		case why != "" && s.from == password && password.Value != "guest":
-			t.leaveRisky(s.from, true, "the administrator guest keeps the password guest; "+why)
-		case why != "":
-			t.leave(s.from, why)
-		default:
-			t.set(s.flag, s.from.Value, s.from, s.note)
-		}
-	}
-}
-
-// addCluster builds the cluster flag from the nodes, naming each broker after its host.
-func (t *translator) addCluster() {
-	var brokers []string
-	for _, s := range t.nodes {
-		_, host, named := strings.Cut(s.Value, "@")
-		if !named {
-			host = s.Value
-		}
-		brokers = append(brokers, host+"="+host+":6222")
-	}
-	if len(brokers) > 0 {
-		t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "brokers are named after their hosts, unless --name is set; they need a cluster-secret-file, too")
-	}
 }

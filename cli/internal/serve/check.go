@@ -14,13 +14,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
 // checkServing prints what a broker would do with the given configuration, or returns all errors
 // that would prevent the broker from starting.
-func checkServing(c *cli.Context, config broker.Config) error {
+func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) error {
 	o, err := broker.Check(config)
 	if address := c.String("pprof"); address != "" && address != "-" {
 		l, listenError := net.Listen("tcp", address)
@@ -37,6 +38,12 @@ func checkServing(c *cli.Context, config broker.Config) error {
 	lines := outlook(o, time.Now())
 	for given, meant := range misspeltVariables(c) {
 		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
+	}
+	if config.RemoteGuest {
+		lines = append(lines, [2]string{"guest", "can log in from other hosts"})
+	}
+	for _, l := range left {
+		lines = append(lines, [2]string{"rabbitmq", lossText(l)})
 	}
 	var text strings.Builder
 	columns := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
@@ -26,6 +27,7 @@ type configFile struct {
 	path    string
 	lines   map[string]int // for each flag that the file sets, the line number
 	origins origins
+	left    []rabbitconf.Left // the settings of --rabbitmq-config that have no effect
 }
 
 // readConfig sets flags from the YAML file at path. The command line and environment variables take

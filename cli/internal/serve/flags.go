@@ -39,6 +39,7 @@ func serveFlags() []cli.Flag {
 	}
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "config", EnvVars: envName("config"), Usage: "read flags from the YAML file `PATH`; the command line and variables take precedence"},
+		text("rabbitmq-config", "", "read RabbitMQ's files in `DIR` and its variables, and use its defaults; all other flags take precedence"),
 		&cli.StringFlag{Name: "name", EnvVars: envName("name"), Usage: "`NAME` of the broker", DefaultText: "the host's name"},
 		text("data", "mirrormq-data", "`DIR` of the write-ahead log; created if missing"),
 		text("amqp", "127.0.0.1:5672", "`ADDRESS` for AMQP; - for none"),
@@ -51,7 +52,7 @@ func serveFlags() []cli.Flag {
 		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
 		text("admin-password-file", "", "the administrator's password: the file at `PATH`"),
 		text("admin-password", "", "the administrator's `PASSWORD`; use the environment variable, because other users can see the command line"),
-		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
+		text("load-definitions", "", "import definitions in RabbitMQ's format from the file or directory `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
 		text("http", "127.0.0.1:15672", "`ADDRESS` for the management API, metrics and health; - for none"),
 		text("https", "", "`ADDRESS` for the management API, metrics and health over TLS; - for none"),
 		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
@@ -83,7 +84,25 @@ func serveFlags() []cli.Flag {
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if no leader completes it or any earlier publish within `TIME`"),
 	}
+	flags = append(flags, seedFlags()...)
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// seedFlags returns the flags for guest, and for the first user and vhost of a new cluster.
+func seedFlags() []cli.Flag {
+	text := func(name, standard, use string) cli.Flag {
+		return &cli.StringFlag{Name: name, EnvVars: envName(name), DefaultText: standard, Usage: "at the first start, " + use}
+	}
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "remote-guest", EnvVars: envName("remote-guest"), Usage: "let guest log in from other hosts"},
+		&cli.BoolFlag{Name: "no-guest", EnvVars: envName("no-guest"), Usage: "at the first start, remove guest, unless --load-definitions defines that user"},
+		text("guest-password", "guest", "give guest this `PASSWORD`"),
+		text("default-vhost", "/", "create the vhost `NAME` in place of /"),
+		text("default-tags", "administrator", "give --admin-user these `TAGS`, separated by commas; - for none"),
+		text("default-configure", ".*", "let the first user configure names that match `PATTERN`"),
+		text("default-write", ".*", "let the first user write to names that match `PATTERN`"),
+		text("default-read", ".*", "let the first user read from names that match `PATTERN`"),
+	}
 }
 
 // defaultPrometheus uses RabbitMQ's port for metrics.
@@ -106,6 +125,9 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	file, err := readConfig(c, c.String("config"))
 	if err := file.preferGiven(c); err != nil {
 		return broker.Config{}, file, err
+	}
+	if err == nil {
+		file.left, err = readRabbitMQ(c, file.origins)
 	}
 	config, flagsError := flagsConfig(c)
 	if err = exit.Join(err, file.origins.locate(flagsError)); err != nil {
@@ -134,6 +156,11 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		LoadDefinitions: c.String("load-definitions"),
 		Backbone:        c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
+		RemoteGuest: c.Bool("remote-guest"),
+		Seed: broker.Seed{
+			GuestPassword: c.String("guest-password"), NoGuest: c.Bool("no-guest"), Vhost: c.String("default-vhost"), Tags: c.String("default-tags"),
+			Configure: c.String("default-configure"), Write: c.String("default-write"), Read: c.String("default-read"),
+		},
 	}
 	var err error
 	config.Logger, err = newLogger(c)

@@ -44,6 +44,7 @@ Examples:
    mirrormq serve --data ./data
    mirrormq serve --config /etc/mirrormq/mirrormq.yaml
    mirrormq serve --config /etc/mirrormq/mirrormq.yaml --check
+   mirrormq serve --rabbitmq-config /etc/rabbitmq
    mirrormq serve --amqp 0.0.0.0:5672 --http 0.0.0.0:15672 --memory-high-watermark 2GiB
    mirrormq serve --amqps 0.0.0.0:5671 --https 0.0.0.0:15671 --tls-cert cert.pem --tls-key key.pem
    mirrormq serve --admin-user root --admin-password-file /run/secrets/mirrormq
@@ -60,8 +61,9 @@ func serve(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("check") {
-		return file.origins.locate(checkServing(c, config))
+		return file.origins.locate(checkServing(c, config, file.left))
 	}
+	logLeft(config.Logger, file.left)
 	// Keep running even if the process that reads the broker's log output exits.
 	signal.Ignore(syscall.SIGPIPE)
 	received := hangups()

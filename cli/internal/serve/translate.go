@@ -2,6 +2,7 @@ package serve
 
 import (
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -20,12 +21,15 @@ func TranslateCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "translate",
 		Usage:     "convert a rabbitmq.conf to a configuration for mirrormq serve",
-		ArgsUsage: "FILE",
+		ArgsUsage: "FILE|DIR",
 		Description: `Prints YAML for mirrormq serve --config. Each line names the setting that it comes
 from. Settings without a counterpart become comments that say why. Use - for
 standard input. For users, queues and policies, use mirrormq definitions import.
 
 Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
+Given a directory, the command reads the same files and variables as mirrormq serve
+--rabbitmq-config.
+
 If leaving out a setting would weaken security, the command names that setting,
 writes no YAML and ends with exit code 2. To accept the weaker security, pass
 --allow-weaker.
@@ -45,9 +49,29 @@ Examples:
 }
 
 func translate(c *cli.Context, path string) error {
-	file, err := files.OpenInput(c, path)
+	translation, err := translationOf(c, path)
 	if err != nil {
 		return err
+	}
+	if err := tellLosses(c, translation.Left); err != nil {
+		return err
+	}
+	config, err := translated(translation)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(ui.Escaping(c.App.Writer), config)
+	return err
+}
+
+// translationOf translates a directory, a file or standard input.
+func translationOf(c *cli.Context, path string) (none rabbitconf.Translation, _ error) {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return translateDirectory(path, nil)
+	}
+	file, err := files.OpenInput(c, path)
+	if err != nil {
+		return none, err
 	}
 	defer func() { _ = file.Close() }()
 	text, err := files.Await(c.Context, func() ([]byte, error) { return savedtext.Read(file, maxConfig) })
@@ -59,18 +83,9 @@ func translate(c *cli.Context, path string) error {
 		settings, err = rabbitconf.Parse(path, string(text))
 	}
 	if err != nil {
-		return exit.Usagef("%s: %w", path, err)
+		return none, exit.Usagef("%s: %w", path, err)
 	}
-	translation := rabbitconf.Translate(settings)
-	if err := tellLosses(c, translation.Left); err != nil {
-		return err
-	}
-	config, err := translated(translation)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprint(ui.Escaping(c.App.Writer), config)
-	return err
+	return rabbitconf.Translate(settings), nil
 }
 
 // tellLosses prints the important settings that were left out. It returns an error if leaving them
@@ -95,7 +110,7 @@ func lossText(l rabbitconf.Left) string {
 	if l.Loss == rabbitconf.Risky {
 		l.Why = "LESS SECURE: " + l.Why
 	}
-	return ui.VisibleCell(fmt.Sprintf("%s, %s: %s", l.Place(), l.Key, l.Why))
+	return ui.VisibleCell(l.Label() + ": " + l.Why)
 }
 
 // translated formats a translation as a configuration file.
@@ -110,8 +125,8 @@ func translated(t rabbitconf.Translation) (string, error) {
 			value = fmt.Appendf(nil, "%q", f.Value)
 		}
 		from := f.Note
-		if f.From.Line > 0 {
-			from = strings.TrimSuffix(fmt.Sprintf("%s, %s; %s", ui.VisibleCell(f.From.Place()), f.From.Key, f.Note), "; ")
+		if f.From.Place() != "" {
+			from = strings.TrimSuffix(ui.VisibleCell(f.From.Label())+"; "+f.Note, "; ")
 		}
 		fmt.Fprintf(&b, "%s: %s # %s\n", f.Name, strings.TrimSpace(string(value)), from)
 	}

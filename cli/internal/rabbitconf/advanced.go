@@ -1,0 +1,200 @@
+package rabbitconf
+
+import (
+	"errors"
+	"io/fs"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// unreadable is the key of a setting that stands for text that can't be read, and that may be about
+// security. The value says why.
+const unreadable = "(unreadable)"
+
+// readTerms reads a file of Erlang terms, if it exists.
+func (p *parser) readTerms(path string) error {
+	text, err := readFile(path)
+	if err == nil {
+		p.parseTerms(path, text)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// parseTerms reads the text of advanced.config or rabbitmq.config: [{application, [{key, value}]}].
+func (p *parser) parseTerms(file, text string) {
+	applications, err := parseList(text)
+	if err != nil {
+		p.cannotRead(Setting{File: file}, comment.ReplaceAllString(text, ""), err.Error())
+		return
+	}
+	for _, a := range applications {
+		name, options, ok := a.pair()
+		if !ok || options.kind != '[' {
+			p.add(Setting{file, a.line, unreadable, "want {application, [settings]}; other files are not included"})
+		}
+		for _, option := range options.items {
+			if key, value, ok := option.pair(); ok {
+				p.addTerm(Setting{File: file, Line: option.line}, name, key, value)
+			} else {
+				p.add(Setting{file, option.line, unreadable, "want {key, value}"})
+			}
+		}
+	}
+}
+
+// cannotRead records that a text is not understood. This is a risk if the text mentions security.
+func (p *parser) cannotRead(s Setting, text, why string) {
+	s.Key, s.Value = skipped, "these Erlang terms can't be read: "+why
+	if word := aboutSecurity.FindString(text); word != "" {
+		s.Key, s.Value = unreadable, s.Value+"; they mention "+strconv.Quote(word)+": write these settings in rabbitmq.conf"
+	}
+	p.add(s)
+}
+
+// skipped is like unreadable, for text that is not about security.
+const skipped = "(skipped)"
+
+// termKeys maps APPLICATION.KEY to the key of rabbitmq.conf, for the keys that differ by more than their prefix.
+var termKeys = map[string]string{
+	"rabbit.tcp_listeners": "listeners.tcp", "rabbit.ssl_listeners": "listeners.ssl",
+	"rabbit.cluster_nodes":           "cluster_formation.classic_config.nodes",
+	"rabbitmq_management.tcp_config": "management.tcp", "rabbitmq_management.ssl_config": "management.ssl",
+	"rabbitmq_prometheus.tcp_config": "prometheus.tcp", "rabbitmq_prometheus.ssl_config": "prometheus.ssl",
+	"kernel.inet_dist_use_interface": distributionHost, "kernel.inet_dist_listen_min": distributionPort,
+	"ssl.versions": "ssl_options.versions", "ssl.protocol_version": "ssl_options.versions",
+}
+
+// addTerm converts an application's setting to the settings of rabbitmq.conf. As in RabbitMQ, the
+// term replaces all earlier settings below its key.
+func (p *parser) addTerm(s Setting, application, key string, value term) {
+	if s.Key = termKeys[application+"."+key]; s.Key == "" {
+		prefix := strings.TrimPrefix(strings.Replace(application, "auth_backend_", "auth_", 1), "rabbitmq_")
+		s.Key = strings.TrimPrefix(prefix+"."+key, "rabbit.")
+	}
+	p.drop(s.Key)
+	put := func(suffix, value string) { p.put(Setting{s.File, s.Line, s.Key + suffix, value}) }
+	switch isList := value.kind == '['; {
+	case isList && len(value.items) == 0 && (strings.HasPrefix(s.Key, "listeners.") || s.Key == "loopback_users"):
+		put("", "none")
+	case isList && strings.HasPrefix(s.Key, "listeners."):
+		for i, item := range value.items {
+			if item.kind == '{' && len(item.items) >= 2 { // {host, port}
+				item.text = addressOf(item.items[0]) + ":" + item.items[1].text
+			}
+			put("."+strconv.Itoa(i+1), item.text)
+		}
+	case isList && (s.Key == "loopback_users" || s.Key == "default_user_tags"):
+		put(map[string]string{"loopback_users": ".guest", "default_user_tags": ".administrator"}[s.Key], "false")
+		for _, item := range value.items {
+			put("."+item.text, "true")
+		}
+	case s.Key == "default_permissions" && len(value.items) == 3:
+		for i, action := range []string{".configure", ".write", ".read"} {
+			put(action, value.items[i].text)
+		}
+	case key == "cluster_nodes" && value.kind == '{' && len(value.items) == 2: // {nodes, disc}
+		p.flatten(s, value.items[0])
+	case s.Key == "vm_memory_high_watermark" && value.kind == 0:
+		put(".relative", value.text)
+	case s.Key == "disk_free_limit" && value.kind == 0:
+		put(".absolute", value.text)
+	default:
+		p.flatten(s, value)
+	}
+}
+
+// flatten adds a setting for each scalar of a term. The key of a pair, or else the position in a list,
+// extends the setting's key.
+func (p *parser) flatten(s Setting, value term) {
+	key, inner, isPair := value.pair()
+	switch {
+	case value.kind == 0:
+		s.Value = value.text
+		p.put(s)
+	case s.Key == distributionHost || strings.HasSuffix(s.Key, ".ip"):
+		s.Value = addressOf(value)
+		p.put(s)
+	case isPair && key == "encrypted":
+		s.Value = "encrypted:" + inner.text
+		p.put(s)
+	case isPair && !strings.HasPrefix(s.Key, "auth_backends."): // There, a pair holds two backends.
+		s.Key += "." + key
+		p.flatten(s, inner)
+	default:
+		for i, item := range value.items {
+			below := s
+			if s.Line > 0 {
+				below.Line = item.line
+			}
+			if _, _, named := item.pair(); !named || s.Key == "auth_backends" {
+				below.Key += "." + strconv.Itoa(i+1)
+			}
+			p.flatten(below, item)
+		}
+	}
+}
+
+// addressOf returns an IP address, which is a string or a tuple of four or eight numbers.
+func addressOf(t term) string {
+	var parts []string
+	for _, item := range t.items {
+		if n, err := strconv.Atoi(item.text); err == nil && len(t.items) == 8 {
+			item.text = strconv.FormatInt(int64(n), 16)
+		}
+		parts = append(parts, item.text)
+	}
+	switch len(parts) {
+	case 0:
+		return t.text
+	case 8:
+		return strings.Join(parts, ":")
+	}
+	return strings.Join(parts, ".")
+}
+
+// argument matches one flag for Erlang and its values. Quoted text may hold dashes.
+var argument = regexp.MustCompile(`([-+]\S+)((?:\s+(?:` + erlangText + `|'[^']*'|[^-+\s]|-\d)(?:` + erlangText + `|\S)*)*)`)
+
+// addArguments reads the arguments for Erlang, such as "-rabbit heartbeat 30 +S 2".
+func (in *installation) addArguments() {
+	for _, name := range argumentVariables {
+		v := in.variable(name)
+		for _, match := range argument.FindAllStringSubmatch(strings.ReplaceAll(v.Value, `\"`, `"`), -1) {
+			s := Setting{v.File, v.Line, match[1], strings.Trim(match[2], " \t\n'")}
+			switch application := s.Key[1:]; {
+			case s.Key == cookie, s.Key == distributionProtocol:
+				in.put(s)
+			case s.Key == "-config", s.Key == "-args_file", s.Key == "-eval":
+				in.left = append(in.left, Left{s, "the settings that this argument brings are missing: write them in rabbitmq.conf", Risky})
+			case strings.HasPrefix(application, "rabbit"), application == "kernel", application == "ssl":
+				in.addApplication(s, application, strings.TrimSpace(match[2]))
+			default:
+				in.left = append(in.left, Left{s, "there is no Erlang runtime", Harmless})
+			}
+		}
+	}
+}
+
+// addApplication reads the keys and values that follow an application's name.
+func (in *installation) addApplication(s Setting, application, text string) {
+	for words := (&scanner{rest: text, line: 1}); words.skip(); {
+		key, err := words.term(0)
+		var value term
+		if err == nil {
+			value, err = words.term(0)
+		}
+		if inner := (&scanner{rest: value.text}); err == nil && value.text != "" && strings.Contains(`[{"<`, value.text[:1]) {
+			if unquoted, err := inner.term(0); err == nil && !inner.skip() { // The term was quoted for a shell.
+				value = unquoted
+			}
+		}
+		if err != nil {
+			in.cannotRead(s, text+" "+application, "want a key and a term after -"+application)
+			return
+		}
+		in.addTerm(s, application, key.text, value)
+	}
+}

@@ -1,0 +1,146 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+)
+
+// These keys describe the links between nodes. The last two exist only as variables or arguments.
+const (
+	distributionHost     = "distribution.listener.interface"
+	distributionPort     = "distribution.listener.port_range.min"
+	distributionProtocol = "-proto_dist"
+	cookie               = "-setcookie"
+)
+
+// maxName is the maximum length of a broker's name.
+const maxName = 64
+
+func peerDiscovery(t *translator, s Setting) {
+	if !strings.HasSuffix(s.Value, "classic_config") && t.firstGiven("cluster", "join") == "" {
+		t.warn(s, "brokers don't discover one another: list them in cluster_formation.classic_config.nodes, --cluster or --join")
+	}
+}
+
+// clustered reports whether the broker has peers.
+func (t *translator) clustered() bool {
+	return t.firstGiven("cluster", "join") != "" || len(t.listedNodes()) > 1
+}
+
+func (t *translator) listedNodes() (nodes []string) {
+	for key, value := range t.values {
+		if strings.HasPrefix(key, "cluster_formation.classic_config.nodes.") {
+			nodes = append(nodes, value)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+func losesClusterTLS(t *translator, s Setting) bool {
+	return strings.Contains(s.Value, "tls") && t.given["cluster-tls-cert"] == "" && (t.installation == nil || t.clustered())
+}
+
+func hostOf(node string) string { return node[strings.IndexByte(node, '@')+1:] }
+
+func shortHost(host string) string {
+	short, _, _ := strings.Cut(host, ".")
+	return short
+}
+
+// addCluster translates the list of nodes. For a file alone the node's own name is unknown, so each
+// broker is named after its host, which is the default of --name.
+func (t *translator) addCluster() {
+	if t.installation != nil {
+		t.addNode()
+		return
+	}
+	var brokers []string
+	for _, s := range t.nodes {
+		brokers = append(brokers, hostOf(s.Value)+"="+hostOf(s.Value)+":6222")
+	}
+	if len(brokers) > 0 {
+		t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "brokers are named after their hosts, unless --name is set; they need a cluster-secret-file, too")
+	}
+}
+
+// addNode names the broker like RabbitMQ's node, and connects it to the other nodes.
+func (t *translator) addNode() {
+	nodes, from := t.listedNodes(), t.installation.variable("NODENAME")
+	name := cmp.Or(t.given["name"], t.installation.nodeName(nodes))
+	if flag := t.firstGiven("cluster", "join"); flag != "" {
+		if from.Value != "" {
+			t.set("name", name, from, "")
+		}
+		if len(nodes) > 0 {
+			t.leave(t.nodes[0], "--"+flag+" takes precedence")
+		}
+		t.addSecret()
+		return
+	}
+	t.set("name", name, from, "the name of RabbitMQ's node")
+	if len(nodes) > 0 && !slices.Contains(nodes, name) {
+		t.refuse(t.nodes[0], fmt.Sprintf("the list lacks this node, %s: list all nodes, and give each a fixed host name or RABBITMQ_NODENAME", name))
+	} else if len(nodes) > 1 {
+		t.addBackbone(nodes)
+		t.addSecret()
+	}
+}
+
+// addBackbone connects the brokers over the port that RabbitMQ's nodes use, which firewalls let pass.
+func (t *translator) addBackbone(nodes []string) {
+	port := cmp.Or(t.values[distributionPort], "25672")
+	var brokers, hosts []string
+	for _, node := range nodes {
+		if slices.Contains(hosts, hostOf(node)) {
+			t.refuse(t.nodes[0], "two nodes share the host "+hostOf(node)+": give each broker a port in --cluster")
+		}
+		hosts = append(hosts, hostOf(node))
+		brokers = append(brokers, node+"="+net.JoinHostPort(hostOf(node), port))
+	}
+	t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "")
+	t.set("backbone", net.JoinHostPort(cmp.Or(t.values[distributionHost], "0.0.0.0"), port), Setting{}, "the address for RabbitMQ's other nodes")
+}
+
+// addSecret makes the Erlang cookie the cluster's secret.
+func (t *translator) addSecret() {
+	if t.firstGiven("cluster-secret", "cluster-secret-file") != "" {
+		return
+	}
+	secret, err := t.installation.cookie()
+	switch {
+	case err != nil:
+		t.errs = append(t.errs, err)
+	case secret.Value != "":
+		t.set("cluster-secret", secret.Value, secret, "better in a file: cluster-secret-file")
+	case t.firstGiven("cluster", "join", "cluster-tls-cert") == "":
+		t.refuse(t.nodes[0], "a cluster needs a secret: give all nodes the same RABBITMQ_ERLANG_COOKIE, or the same file .erlang.cookie in the home directory")
+	}
+}
+
+// refuse records that a setting can't work.
+func (t *translator) refuse(s Setting, why string) {
+	t.errs = append(t.errs, fmt.Errorf("%s: %s", s.Label(), why))
+}
+
+// nodeName returns the node's name. A name without a host gets this machine's, spelled as in the list of nodes.
+func (in *installation) nodeName(nodes []string) string {
+	name := cmp.Or(in.variable("NODENAME").Value, "rabbit")
+	if strings.Contains(name, "@") {
+		return name
+	}
+	for _, node := range nodes {
+		if strings.HasPrefix(node, name+"@") && shortHost(hostOf(node)) == shortHost(in.host) {
+			return node
+		}
+	}
+	if long := in.variable("USE_LONGNAME").Value; long == "true" || long == "1" {
+		name += "@" + in.host
+	} else {
+		name += "@" + shortHost(in.host)
+	}
+	return name[:min(len(name), maxName)]
+}

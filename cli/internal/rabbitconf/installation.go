@@ -1,0 +1,141 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// installation is everything that configures a RabbitMQ node.
+type installation struct {
+	parser
+	dir, host string
+	variables map[string]Setting // by name, without the prefix RABBITMQ_
+	plugins   []Setting
+	left      []Left
+}
+
+// TranslateDirectory translates the configuration of a RabbitMQ node: the files in dir, which is
+// usually /etc/rabbitmq, and this process's RABBITMQ_ variables. The map holds the flags that take
+// precedence, with their values; the translation omits them.
+//
+// A later source overrides an earlier one: rabbitmq.conf, conf.d, advanced.config, the arguments for
+// Erlang, rabbitmq-env.conf, the variables.
+func TranslateDirectory(dir string, given map[string]string) (Translation, error) {
+	if _, err := os.ReadDir(dir); err != nil {
+		return Translation{}, err
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return Translation{}, err
+	}
+	in := &installation{dir: dir, host: host}
+	if err := in.readVariables(); err != nil {
+		return Translation{}, err
+	}
+	if err := in.readFiles(); err != nil {
+		return Translation{}, err
+	}
+	in.addArguments()
+	in.addVariables()
+	if in.plugins, err = in.readPlugins(); err != nil {
+		return Translation{}, err
+	}
+	t := &translator{Translation: Translation{Left: in.left}, installation: in, given: given}
+	translation := t.translate(in.settings)
+	return translation, errors.Join(t.errs...)
+}
+
+func (in *installation) variable(name string) Setting { return in.variables[name] }
+
+// path returns the path in a variable. The default is the file of the given name in the directory.
+func (in *installation) path(variable, name string) string {
+	return cmp.Or(in.variable(variable).Value, filepath.Join(in.dir, name))
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// mainFile returns the path of the main file, which may not exist. If the name has no extension,
+// RabbitMQ tries both, and prefers the older format.
+func (in *installation) mainFile() string {
+	path := in.path("CONFIG_FILE", "rabbitmq")
+	switch {
+	case filepath.Ext(path) == ".conf", filepath.Ext(path) == ".config", in.variable("CONFIG_FILE").Value != "" && isFile(path):
+		return path
+	case !exists(path + ".config"):
+		return path + ".conf"
+	case exists(path + ".conf"):
+		in.left = append(in.left, Left{Setting{File: path + ".conf"}, "as in RabbitMQ, " + path + ".config is read in place of this file", Notable})
+	}
+	return path + ".config"
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && !info.IsDir()
+}
+
+// readFiles reads the main file, the additional files and advanced.config.
+func (in *installation) readFiles() error {
+	main, advanced := in.mainFile(), in.path("ADVANCED_CONFIG_FILE", "advanced.config")
+	more := in.path("CONFIG_FILES", "conf.d")
+	if info, err := os.Stat(more); err == nil && info.IsDir() {
+		more = filepath.Join(more, "*.conf")
+	}
+	if !exists(advanced) && filepath.Ext(advanced) == "" {
+		advanced += ".config"
+	}
+	hasTerms := filepath.Ext(main) == ".config"
+	if !hasTerms && exists(main) {
+		text, err := readFile(main)
+		if err == nil {
+			err = in.parse(main, filepath.Dir(main), text, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	hasMore, err := in.include(more, 1)
+	if err != nil {
+		return err
+	}
+	for name, found := range map[string]bool{"CONFIG_FILE": exists(main), "CONFIG_FILES": hasMore, "ADVANCED_CONFIG_FILE": exists(advanced)} {
+		if s := in.variable(name); s.Value != "" && !found {
+			in.left = append(in.left, Left{s, "there is no file at " + s.Value, Notable})
+		}
+	}
+	if err := in.expandAll(); err != nil {
+		return err
+	}
+	if hasTerms {
+		if err := in.readTerms(main); err != nil {
+			return err
+		}
+	}
+	return in.readTerms(advanced)
+}
+
+// cookie returns the Erlang cookie from a variable, an argument or its file. The value is "" if there
+// is no cookie.
+func (in *installation) cookie() (Setting, error) {
+	if i, there := in.index[cookie]; there {
+		return in.settings[i], nil
+	}
+	for _, home := range []string{os.Getenv("HOME"), "/var/lib/rabbitmq"} {
+		if path := filepath.Join(home, ".erlang.cookie"); home != "" && exists(path) {
+			text, err := readFile(path)
+			if err != nil {
+				return Setting{}, fmt.Errorf("the Erlang cookie: %w", err)
+			}
+			return Setting{File: path, Value: strings.TrimSpace(text)}, nil
+		}
+	}
+	return Setting{}, nil
+}

@@ -1,0 +1,84 @@
+package rabbitconf
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"strings"
+)
+
+// builtIn lists the plugins that need no note, without the prefix rabbitmq_.
+var builtIn = []string{
+	"management", "management_agent", "web_dispatch", "prometheus", "consistent_hash_exchange",
+	"delayed_message_exchange", "message_deduplication",
+}
+
+// readPlugins returns the enabled plugins, each as the key of a setting.
+func (in *installation) readPlugins() (plugins []Setting, _ error) {
+	if list := in.variable("ENABLED_PLUGINS"); list.Value != "" {
+		for _, name := range strings.FieldsFunc(list.Value, func(r rune) bool { return r == ',' || r == ' ' }) {
+			plugins = append(plugins, Setting{File: list.File, Line: list.Line, Key: name})
+		}
+		return plugins, nil
+	}
+	path := in.path("ENABLED_PLUGINS_FILE", "enabled_plugins")
+	text, err := readFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	list, err := parseList(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; write the plugins like this: [rabbitmq_management,rabbitmq_prometheus].", path, err)
+	}
+	for _, item := range list {
+		plugins = append(plugins, Setting{File: path, Line: item.line, Key: item.text})
+	}
+	return plugins, nil
+}
+
+// addPlugins opens the ports of the enabled plugins, and no others.
+func (t *translator) addPlugins() {
+	if t.installation == nil {
+		return
+	}
+	management, prometheus := false, false
+	for _, s := range t.installation.plugins {
+		name := strings.TrimPrefix(s.Key, "rabbitmq_")
+		management = management || strings.HasSuffix(name, "management") || name == "top" || name == "tracing" // These depend on it.
+		prometheus = prometheus || name == "prometheus"
+		switch {
+		case name == "trust_store":
+			t.leaveRisky(s, true, "every certificate that the CA signed is accepted")
+		case !slices.Contains(builtIn, name):
+			t.warn(s, "MirrorMQ does not have this plugin")
+		}
+	}
+	if !management {
+		port := "15672"
+		if i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == "http" }); i >= 0 {
+			_, port, _ = net.SplitHostPort(t.Flags[i].Value)
+		}
+		t.closePort("http", "rabbitmq_management")
+		t.closePort("https", "rabbitmq_management")
+		t.set("http", "127.0.0.1:"+port, Setting{}, "for rabbitmqctl on this machine; - for none")
+	}
+	switch {
+	case !prometheus:
+		t.closePort("prometheus", "rabbitmq_prometheus")
+		t.set("prometheus", "-", Setting{}, "rabbitmq_prometheus is not enabled")
+	case !t.has("prometheus"):
+		t.set("prometheus", "0.0.0.0:15692", Setting{}, "the default of rabbitmq_prometheus: other machines can connect too")
+	}
+}
+
+// closePort removes the flag of a listener whose plugin is not enabled.
+func (t *translator) closePort(flag, plugin string) {
+	if i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag }); i >= 0 {
+		t.warn(t.Flags[i].From, "other machines can't connect, because "+plugin+" is not enabled")
+		t.Flags = slices.Delete(t.Flags, i, i+1)
+	}
+}

@@ -1,0 +1,85 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// deferSeed saves a setting about the first user or vhost, to be translated with the others.
+func deferSeed(t *translator, s Setting) { t.seed = append(t.seed, s) }
+
+// remoteGuest returns a handler for a setting whose given value lets guest in from other hosts.
+func remoteGuest(value string) func(*translator, Setting) {
+	return func(t *translator, s Setting) {
+		if s.Value == value && !t.has("remote-guest") {
+			t.set("remote-guest", "true", s, "")
+		}
+	}
+}
+
+// addUser translates the settings about the first user and vhost.
+func (t *translator) addUser() {
+	if t.has("load-definitions") {
+		t.set("no-guest", "true", Setting{}, "as in RabbitMQ, the definitions replace the default user")
+		for _, s := range t.seed {
+			t.warn(s, "as in RabbitMQ, the definitions replace the default user and vhost: add them to the definitions")
+		}
+		return
+	}
+	var user, password, tagged Setting
+	var tags []string
+	for _, s := range t.seed {
+		switch kind, name, _ := strings.Cut(s.Key, "."); kind {
+		case "default_user":
+			user = s
+		case "default_pass":
+			password = s
+		case "default_vhost":
+			t.set("default-vhost", s.Value, s, "")
+		case "default_permissions":
+			t.set("default-"+name, cmp.Or(s.Value, "^$"), s, "") // An empty flag would allow everything.
+		case "default_user_tags":
+			if tagged = s; s.Value == "true" {
+				tags = append(tags, name)
+			}
+		}
+	}
+	if _, given := t.values["default_user_tags.administrator"]; !given {
+		tags = append(tags, "administrator")
+	}
+	if !slices.Equal(tags, []string{"administrator"}) {
+		t.set("default-tags", cmp.Or(strings.Join(tags, ","), "-"), tagged, "")
+	}
+	t.addLogin(user, password)
+	if t.installation != nil && !t.has("default-vhost") && t.given["admin-user"] == "" {
+		t.set("default-vhost", "/", Setting{}, "as in RabbitMQ, only the first start creates a user")
+	}
+}
+
+// addLogin translates default_user and default_pass. A setting is zero if it is absent.
+func (t *translator) addLogin(user, password Setting) {
+	const useFile = "write it into a file, and name it with admin-password-file"
+	isGuest := cmp.Or(user.Value, "guest") == "guest"
+	switch {
+	case !isGuest && t.given["admin-password-file"]+t.given["admin-password"] != "":
+		t.set("admin-user", user.Value, user, "")
+	case strings.HasPrefix(password.Value, "encrypted:"):
+		t.leaveRisky(password, t.given["admin-user"] == "", "the administrator guest keeps the password guest; the password is encrypted: "+useFile)
+	case password.Key != "" && password.Value == "":
+		t.leaveRisky(password, t.given["admin-user"] == "", "the administrator guest keeps the password guest; the password is empty")
+	case isGuest:
+		if cmp.Or(password.Value, "guest") != "guest" {
+			t.set("guest-password", password.Value, password, "")
+		}
+	case password.Key != "":
+		t.set("admin-user", user.Value, user, "")
+		t.set("admin-password", password.Value, password, "better in a file: admin-password-file")
+	case t.installation == nil: // The password may be in a variable.
+		t.warn(user, "there is no password: "+useFile)
+	default:
+		t.set("admin-user", user.Value, user, "")
+		t.set("admin-password", "guest", Setting{}, "RabbitMQ's default")
+		t.warn(user, "there is no default_pass, so this user gets RabbitMQ's default password")
+	}
+}

@@ -1,0 +1,166 @@
+package rabbitconf
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+const variablePrefix = "RABBITMQ_"
+
+// These keys exist only as variables.
+const (
+	nodeHost = "amqp.ip"
+	nodePort = "amqp.port"
+)
+
+// variableKeys maps the variables that override a setting to its key.
+var variableKeys = map[string]string{
+	"DEFAULT_USER": "default_user", "DEFAULT_PASS": "default_pass", "DEFAULT_VHOST": "default_vhost",
+	"NODE_IP_ADDRESS": nodeHost, "NODE_PORT": nodePort, "DIST_PORT": distributionPort, "ERLANG_COOKIE": cookie,
+}
+
+// argumentVariables hold arguments for Erlang. A later variable overrides an earlier one.
+var argumentVariables = []string{"SERVER_ERL_ARGS", "SERVER_ADDITIONAL_ERL_ARGS", "SERVER_START_ARGS"}
+
+// otherVariables are the remaining variables that have an effect.
+var otherVariables = []string{
+	"CONF_ENV_FILE", "CONFIG_FILE", "CONFIG_FILES", "ADVANCED_CONFIG_FILE", "ENABLED_PLUGINS", "ENABLED_PLUGINS_FILE", "NODENAME", "USE_LONGNAME",
+}
+
+func hasEffect(name string) bool {
+	return variableKeys[name] != "" || slices.Contains(argumentVariables, name) || slices.Contains(otherVariables, name)
+}
+
+var (
+	// deprecated matches the variables with which RabbitMQ's image refuses to start.
+	deprecated = regexp.MustCompile(`^(DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK|(MANAGEMENT_)?SSL_(CACERTFILE|CERTFILE|DEPTH|FAIL_IF_NO_PEER_CERT|KEYFILE|VERIFY))$`)
+	// notSettings matches variables that images and Kubernetes' services set, or that only commands read.
+	notSettings = regexp.MustCompile(`^(VERSION|HOME|DATA_DIR|PGP_KEY_ID|PID_FILE|CTL_.*|(.*_)?SERVICE_(HOST|PORT).*|(.*_)?PORT_\d+_TCP.*)$`)
+)
+
+// readVariables reads the environment, and then rabbitmq-env.conf for the variables that are not set.
+func (in *installation) readVariables() error {
+	in.variables = make(map[string]Setting)
+	var errs []error
+	for _, pair := range slices.Sorted(slices.Values(os.Environ())) {
+		variable, value, _ := strings.Cut(pair, "=")
+		name, ours := strings.CutPrefix(variable, variablePrefix)
+		switch {
+		case !ours || value == "" || strings.HasPrefix(value, "tcp://"): // Kubernetes sets NAME_PORT to a URL.
+		case deprecated.MatchString(name):
+			errs = append(errs, fmt.Errorf("%s is deprecated, and RabbitMQ's image refuses it too: unset it, and write %s in rabbitmq.conf", variable, successor(name)))
+		default:
+			in.variables[name] = Setting{File: variable, Value: value}
+		}
+	}
+	path := in.path("CONF_ENV_FILE", "rabbitmq-env.conf")
+	if text, err := readFile(path); err == nil {
+		in.parseShell(path, text)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// successor returns the line of rabbitmq.conf that replaces a deprecated variable.
+func successor(name string) string {
+	key := strings.ToLower(name)
+	if key, isFile := strings.CutSuffix(key, "_file"); isFile {
+		return key + " = $(<PATH)"
+	}
+	return strings.NewReplacer("management_ssl_", "management.ssl.", "ssl_", "ssl_options.", "watermark", "watermark.relative").Replace(key) + " = VALUE"
+}
+
+// addVariables turns variables into settings, and notes those that have no effect.
+func (in *installation) addVariables() {
+	for name, s := range base.InKeyOrder(in.variables) {
+		switch {
+		case variableKeys[name] != "":
+			s.Key = variableKeys[name]
+			in.drop(s.Key) // The setting goes last, so that it overrides a part of an earlier address.
+			in.put(s)
+		case !hasEffect(name) && !notSettings.MatchString(name):
+			in.left = append(in.left, Left{s, "MirrorMQ does not read this variable", Harmless})
+		}
+	}
+}
+
+var (
+	assignment = regexp.MustCompile(`^(?:export\s+)?([A-Za-z_]\w*)=(.*)$`)
+	// shellPart matches the next part of a shell word: in single quotes, in double quotes, or bare.
+	shellPart      = regexp.MustCompile("^(?:'([^']*)'|\"((?:[^\"\\\\]|\\\\.)*)\"|((?:\\$\\([^)]*\\)|`[^`]*`|\\\\.|[^\\s'\"\\\\;&|<>()])+))")
+	shellExpansion = regexp.MustCompile("\\\\.|\\$\\([^)]*\\)|`[^`]*`|\\$\\{[^}]*\\}|\\$\\w+")
+	shellName      = regexp.MustCompile(`^\$(?:\{(\w+)\}|(\w+))$`)
+	// harmlessLine matches the lines that set no variable.
+	harmlessLine = regexp.MustCompile(`^(#|$|(ulimit|umask|set|echo)\s|export(\s+\w+)+$)`)
+)
+
+// parseShell reads the assignments of rabbitmq-env.conf. RabbitMQ runs that file in a shell; the broker
+// runs nothing, so it reports each line that it can't evaluate.
+func (in *installation) parseShell(path, text string) {
+	assigned, found := map[string]string{"HOSTNAME": in.host}, map[string]Setting{}
+	lines := strings.Split(text, "\n")
+	for i := 0; i < len(lines); i++ {
+		s, line := Setting{File: path, Line: i + 1}, strings.TrimSpace(lines[i])
+		if harmlessLine.MatchString(line) {
+			continue
+		}
+		for strings.HasSuffix(line, `\`) && i+1 < len(lines) {
+			i++
+			line = line[:len(line)-1] + lines[i]
+		}
+		match := assignment.FindStringSubmatch(line)
+		if match == nil {
+			in.left = append(in.left, Left{s, "only lines of the form NAME=value are read: set the resulting variables in the environment", Risky})
+			continue
+		}
+		name, ok := strings.TrimPrefix(match[1], variablePrefix), false
+		s.Key = match[1]
+		if s.Value, ok = in.shellWord(match[2], assigned); !ok && hasEffect(name) && in.variable(name).Value == "" {
+			in.left = append(in.left, Left{s, "only a shell can evaluate this value: set " + variablePrefix + name + " in the environment", Risky})
+			continue
+		}
+		assigned[match[1]], found[name] = s.Value, s
+	}
+	for name, s := range found {
+		if s.Value != "" && in.variable(name).Value == "" {
+			in.variables[name] = s
+		}
+	}
+}
+
+// shellWord evaluates quotes, variables and calls of hostname. It returns false for any other syntax.
+func (in *installation) shellWord(text string, assigned map[string]string) (value string, ok bool) {
+	ok = true
+	expand := func(expansion string) string {
+		name := shellName.FindStringSubmatch(expansion)
+		switch command := strings.Trim(expansion, "$()` "); {
+		case expansion[0] == '\\':
+			return expansion[1:]
+		case name != nil:
+			if value, there := assigned[name[1]+name[2]]; there {
+				return value
+			}
+			return os.Getenv(name[1] + name[2])
+		case command == "hostname":
+			return in.host
+		case command == "hostname -s":
+			return shortHost(in.host)
+		}
+		ok = false
+		return expansion
+	}
+	for part := shellPart.FindStringSubmatch(text); part != nil; part = shellPart.FindStringSubmatch(text) {
+		value += part[1] + shellExpansion.ReplaceAllStringFunc(part[2]+part[3], expand)
+		text = text[len(part[0]):]
+	}
+	rest := strings.TrimLeft(text, " \t;")
+	return value, ok && (rest == "" || rest[0] == '#')
+}

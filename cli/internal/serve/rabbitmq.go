@@ -1,0 +1,69 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
+)
+
+// readRabbitMQ sets the flags that are still unset from the configuration that --rabbitmq-config
+// names. It returns the settings that have no effect, or an error if any of them is about security.
+func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
+	dir := c.String("rabbitmq-config")
+	if dir == "" {
+		return nil, nil
+	}
+	given := map[string]string{}
+	for _, name := range configKeys(c) {
+		if c.IsSet(name) {
+			given[name] = fmt.Sprint(c.Value(name))
+		}
+	}
+	translation, err := translateDirectory(dir, given)
+	if err != nil {
+		return nil, err
+	}
+	var risky, errs []error
+	for _, l := range translation.Left {
+		if l.Loss == rabbitconf.Risky {
+			risky = append(risky, errors.New(lossText(l)))
+		}
+	}
+	if len(risky) > 0 {
+		return nil, exit.Errorf(exit.Usage, "the broker would be less secure than RabbitMQ; to accept that, remove these settings", "%w", errors.Join(risky...))
+	}
+	for _, f := range translation.Flags {
+		if err := c.Set(f.Name, f.Value); err != nil {
+			errs = append(errs, exit.Usagef("%s: %w", f.From.Label(), cmdline.ValueError(c.Command, f.Name, err)))
+		} else if f.From.Place() != "" {
+			from.add(f.Name, f.Value, f.From.Label())
+		}
+	}
+	return translation.Left, exit.Join(errs...)
+}
+
+func translateDirectory(dir string, given map[string]string) (rabbitconf.Translation, error) {
+	translation, err := rabbitconf.TranslateDirectory(dir, given)
+	if err != nil {
+		return translation, exit.Usagef("RabbitMQ's configuration: %w", err)
+	}
+	return translation, nil
+}
+
+// logLeft logs each of RabbitMQ's settings that has no effect.
+func logLeft(logger *slog.Logger, left []rabbitconf.Left) {
+	for _, l := range left {
+		level := slog.LevelInfo
+		if l.Loss == rabbitconf.Notable {
+			level = slog.LevelWarn
+		}
+		logger.Log(context.Background(), level, "a setting of RabbitMQ is not applied as written", "setting", l.Label(), "why", l.Why)
+	}
+}

@@ -1,0 +1,152 @@
+package serve
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/freeport"
+)
+
+// rabbitDirectory returns a directory with the given files. DIR in a text stands for its path.
+func rabbitDirectory(t *testing.T, files map[string]string) string {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, "DIR", dir)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// wantRemote reads from the API as a client on another host, and checks the status and the parts of
+// the answer. A part after ! must be absent.
+func wantRemote(t *testing.T, s *clitest.Served, login, path string, status int, parts ...string) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.Replace(s.HTTP, "guest:guest", login, 1)+"/api/"+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Close = true
+	request.Header.Set("X-Forwarded-For", "192.0.2.1")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != status {
+		t.Fatalf("%s as %s: got %d %s (error %v), want %d", path, login, response.StatusCode, body, err, status)
+	}
+	for _, part := range parts {
+		if text, absent := strings.CutPrefix(part, "!"); strings.Contains(string(body), text) == absent {
+			t.Errorf("%s: got %s, want %s", path, body, part)
+		}
+	}
+}
+
+const openGuest = "loopback_users.guest = false\n"
+
+func TestTheDefaultUserIsCreatedAtTheFirstStartOnly(t *testing.T) {
+	dir, data := rabbitDirectory(t, map[string]string{"rabbitmq.conf": openGuest + "default_permissions.write = ^w\nhipe_compile = true"}), t.TempDir()
+	t.Setenv("RABBITMQ_DEFAULT_USER", "app")
+	t.Setenv("RABBITMQ_DEFAULT_VHOST", "shop")
+	for i, password := range []string{"first-secret", "second-secret"} {
+		t.Setenv("RABBITMQ_DEFAULT_PASS", password)
+		t.Setenv("RABBITMQ_NODENAME", fmt.Sprint("rabbit@host", i)) // A recreated container has another name.
+		s := clitest.ServeAt(t, data, "--rabbitmq-config", dir)
+		wantRemote(t, s, "app:first-secret", "users", 200, `"app"`, "!guest")
+		wantRemote(t, s, "app:first-secret", "vhosts", 200, `"shop"`, `!"/"`)
+		wantRemote(t, s, "app:first-secret", "permissions", 200, `"write":"^w"`)
+		s.End(t)
+		if log := s.Stderr.WaitFor(t, ""); strings.Count(log, "hipe_compile") != 1 || strings.Contains(log, password) {
+			t.Errorf("want one line about hipe_compile, and no password, in the log: %s", log)
+		}
+	}
+}
+
+func TestGuestLogsInFromOtherHostsOnlyIfAllowed(t *testing.T) {
+	data := t.TempDir()
+	s := clitest.ServeAt(t, data, "--rabbitmq-config", t.TempDir())
+	wantRemote(t, s, "guest:guest", "whoami", 401)
+	s.End(t)
+	s = clitest.ServeAt(t, data, "--rabbitmq-config", rabbitDirectory(t, map[string]string{"rabbitmq.conf": openGuest + "default_user = late\ndefault_pass = p"}))
+	s.Stderr.WaitFor(t, "guest can log in from other hosts")
+	wantRemote(t, s, "guest:guest", "users", 200, "!late")
+	s.End(t)
+}
+
+func TestDefinitionsReplaceTheDefaultUser(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ user, tags, path, want string }{
+		{"root", "administrator", "users", "!guest"},
+		{"guest", "administrator", "vhosts", "shop"},
+		{"viewer", "management", "whoami", "viewer"},
+	} {
+		s := clitest.ServeAt(t, t.TempDir(), "--rabbitmq-config", rabbitDirectory(t, map[string]string{
+			"rabbitmq.conf": openGuest + "definitions.local.path = DIR",
+			"1.json":        fmt.Sprintf(`{"users": [{"name": %q, "password": "p", "tags": %q}]}`, c.user, c.tags),
+			"2.json":        `{"vhosts": [{"name": "shop"}]}`,
+		}))
+		wantRemote(t, s, c.user+":p", c.path, 200, c.want)
+		wantRemote(t, s, "guest:guest", "whoami", 401)
+		s.End(t)
+	}
+}
+
+func TestAllCommandsRefuseAWeakerConfiguration(t *testing.T) {
+	t.Parallel()
+	dir := rabbitDirectory(t, map[string]string{"advanced.config": "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap, rabbit_auth_backend_internal]}]}]."})
+	serve := []string{"serve", "--rabbitmq-config", dir, "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0"}
+	for _, args := range [][]string{serve, append(serve, "--check"), {"translate", dir}} {
+		clitest.Run(t, "", args...).Want(t, exit.Usage, "advanced.config line 1, auth_backends.1: LESS SECURE")
+	}
+}
+
+func TestATranslatedDirectoryConfiguresTheSameBroker(t *testing.T) {
+	t.Parallel()
+	dir := rabbitDirectory(t, map[string]string{"rabbitmq.conf": openGuest + "default_pass = p\nheartbeat = 7", "enabled_plugins": "[rabbitmq_management]."})
+	want, err := configOf(t, "--rabbitmq-config", dir)
+	if err != nil || want.HTTP != "0.0.0.0:15672" || want.Seed.GuestPassword != "p" {
+		t.Fatalf("got %+v, %v, want the settings of the directory", want, err)
+	}
+	got, err := configOf(t, "--config", writeConfig(t, clitest.Run(t, "", "translate", dir).Want(t, exit.OK).Stdout))
+	if got.Logger, want.Logger = nil, nil; err != nil || fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
+		t.Errorf("got %+v, %v, want %+v", got, err, want)
+	}
+}
+
+func TestListedNodesFormACluster(t *testing.T) {
+	free, err := freeport.On("127.0.0.2", 1)
+	if err != nil {
+		t.Skipf("the nodes share a port, so each needs a loopback address of its own: %v", err)
+	}
+	_, port, _ := net.SplitHostPort(free[0])
+	t.Setenv("RABBITMQ_DIST_PORT", port)
+	t.Setenv("RABBITMQ_ERLANG_COOKIE", "a cookie")
+	hosts, conf := []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}, "default_user = app\ndefault_pass = p\ndistribution.listener.interface = $(ADDRESS)\n"
+	for i, host := range hosts {
+		conf += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = rabbit@%s\n", i, host)
+	}
+	dir := rabbitDirectory(t, map[string]string{"rabbitmq.conf": conf})
+	var brokers []*clitest.Process
+	for _, host := range hosts {
+		t.Setenv("ADDRESS", host)
+		t.Setenv("RABBITMQ_NODENAME", "rabbit@"+host)
+		brokers = append(brokers, clitest.Start(t, "serve", "--rabbitmq-config", dir, "--data", t.TempDir(), "--amqp", "-", "--http", "127.0.0.1:0"))
+	}
+	for _, b := range brokers {
+		_, ready, _ := strings.Cut(b.Stderr.WaitFor(t, "broker is ready"), "broker is ready")
+		s := &clitest.Served{HTTP: "http://guest:guest@" + clitest.AddressField.FindStringSubmatch(ready[strings.Index(ready, "http="):])[2]}
+		wantRemote(t, s, "app:p", "nodes", 200, hosts...)
+		wantRemote(t, s, "app:p", "users", 200, "!guest")
+	}
+}
