@@ -140,6 +140,12 @@ type Config struct {
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
+	// SetLogLevel changes the level of Logger, for rabbitmqctl set_log_level. Default: such requests
+	// are refused.
+	SetLogLevel func(slog.Level)
+	// OnStopRequest is called when an administrator asks the broker to stop, as rabbitmqctl stop does.
+	// It must not block, and should lead to a call of Stop. Default: such requests are refused.
+	OnStopRequest func()
 }
 
 // withDefaults returns c with its zero fields filled in.

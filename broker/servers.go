@@ -26,6 +26,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits listeners.Limits, stor
 	return management.New(management.Config{
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
 		Life: b.life, Listeners: set, Alarms: monitor, Store: store, MaxConnections: limits.Connections,
+		OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
 	})
 }
 
@@ -37,7 +38,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	server := admin.New(admin.Config{
-		Source: source, Authenticator: source, Metrics: registry, Version: BuildVersion,
+		Source: source, Authenticator: source, Control: source, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Even without listeners, the server answers other brokers.

@@ -41,6 +41,12 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 	if !s.queueExists(w, r, args) {
 		return
 	}
+	if viewerOf(r).name == "" {
+		s.change(w, r, "deleted over http", r.URL.Path, func(r *http.Request) (bool, error) {
+			return false, s.config.Control.DeleteQueue(r.Context(), args[0], args[1], isSet(r, "if-unused"), isSet(r, "if-empty"))
+		})
+		return
+	}
 	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
 		_, err := ch.QueueDelete(args[1], isSet(r, "if-unused"), isSet(r, "if-empty"), false)
 		return err
@@ -64,6 +70,12 @@ func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []stri
 }
 
 func (s *Server) purgeQueue(w http.ResponseWriter, r *http.Request, args []string) {
+	if viewerOf(r).name == "" {
+		s.change(w, r, "deleted over http", r.URL.Path, func(r *http.Request) (bool, error) {
+			return false, s.config.Control.PurgeQueue(r.Context(), args[0], args[1])
+		})
+		return
+	}
 	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
 		_, err := ch.QueuePurge(args[1], false)
 		return err

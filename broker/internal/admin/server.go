@@ -23,6 +23,7 @@ const DefaultSampleInterval = 5 * time.Second
 type Config struct {
 	Source        Source        // required
 	Authenticator Authenticator // required
+	Control       Control       // required
 	// Metrics is required. The caller creates it, because other components start counting before the
 	// Server exists.
 	Metrics *metrics.Registry

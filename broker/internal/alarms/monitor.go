@@ -46,15 +46,36 @@ type Config struct {
 // Monitor measures memory and free disk space.
 type Monitor struct {
 	Config
-	memory, disk         atomic.Bool
-	usedMemory, freeDisk atomic.Int64
+	memory, disk               atomic.Bool
+	usedMemory, freeDisk       atomic.Int64
+	memoryLimit, diskFreeLimit atomic.Int64  // the limits in force; Config has the initial ones
+	limitChanged               chan struct{} // wakes Watch
 	// Only the goroutine that runs Watch uses the fields below.
 	freedAt time.Time
 	garbage garbageCheck
 }
 
 // New returns a monitor. It measures nothing until Watch is called.
-func New(c Config) *Monitor { return &Monitor{Config: c} }
+func New(c Config) *Monitor {
+	m := &Monitor{Config: c, limitChanged: make(chan struct{}, 1)}
+	m.memoryLimit.Store(c.MemoryLimit)
+	m.diskFreeLimit.Store(c.DiskFreeLimit)
+	return m
+}
+
+// SetMemoryLimit changes the maximum memory use, in bytes. Watch applies it at once.
+func (m *Monitor) SetMemoryLimit(bytes int64) { m.setLimit(&m.memoryLimit, bytes) }
+
+// SetDiskFreeLimit changes the minimum free disk space, in bytes. Watch applies it at once.
+func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.setLimit(&m.diskFreeLimit, bytes) }
+
+func (m *Monitor) setLimit(limit *atomic.Int64, bytes int64) {
+	limit.Store(bytes)
+	select {
+	case m.limitChanged <- struct{}{}:
+	default:
+	}
+}
 
 // Resources describes a broker's memory and disk usage.
 type Resources struct {
@@ -107,6 +128,7 @@ func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		case <-m.limitChanged:
 		}
 		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.freeDisk.Load()) && m.hasRoom() {
 			tick.Next(idleInterval)
@@ -117,21 +139,23 @@ func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
 }
 
 func (m *Monitor) hasRoom() bool {
-	return (m.MemoryLimit <= 0 || m.MemoryLimit-m.usedMemory.Load() > idleHeadroom) && m.freeDisk.Load()-m.DiskFreeLimit > idleHeadroom
+	limit := m.memoryLimit.Load()
+	return (limit <= 0 || limit-m.usedMemory.Load() > idleHeadroom) && m.freeDisk.Load()-m.diskFreeLimit.Load() > idleHeadroom
 }
 
 func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
-	used := m.garbage.used(m.MemoryLimit, memoryInUse, runtime.GC)
+	limit := m.memoryLimit.Load()
+	used := m.garbage.used(limit, memoryInUse, runtime.GC)
 	m.usedMemory.Store(used)
-	memory := m.MemoryLimit > 0 && used > m.MemoryLimit
+	memory := limit > 0 && used > limit
 	disk := m.disk.Load()
 	if free, err := machine.FreeDisk(m.Data); err == nil {
 		m.freeDisk.Store(free)
 		m.Log.KeepReserve(free)
-		disk = free < m.DiskFreeLimit
+		disk = free < m.diskFreeLimit.Load()
 	}
 	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
 		m.freedAt = time.Now()
@@ -152,8 +176,8 @@ func (m *Monitor) logChange() {
 // Resources returns the current use, limits and alarms of memory and disk.
 func (m *Monitor) Resources() Resources {
 	return Resources{
-		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.MemoryLimit, MemoryAlarm: m.memory.Load(),
-		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.DiskFreeLimit, DiskAlarm: m.disk.Load(), Alarm: m.Reason(),
+		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.memoryLimit.Load(), MemoryAlarm: m.memory.Load(),
+		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Reason(),
 	}
 }
 

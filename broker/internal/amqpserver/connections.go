@@ -145,6 +145,15 @@ func (s *Server) CloseAll(reason string) {
 	}
 }
 
+// Disconnect closes all connections with 320 CONNECTION_FORCED. Unlike CloseAll, it has no effect on
+// later connections.
+func (s *Server) Disconnect(reason string) {
+	s.closeHandshakes()
+	for _, c := range s.connections.list() {
+		c.forceClosed(amqp.ConnectionForced("%s", reason))
+	}
+}
+
 // CloseConnection closes the connections that have the given name, with the code 320
 // (CONNECTION_FORCED) and the given reason. It reports whether it found any.
 func (s *Server) CloseConnection(name, reason string) bool {

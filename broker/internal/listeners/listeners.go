@@ -43,6 +43,7 @@ type Set struct {
 	config       Config
 	certificates *certificates.Source
 	bound        base.Table[Kind, net.Listener]
+	amqp         base.Table[Kind, *suspendable] // the sockets below the AMQP listeners in bound
 	refusing     bool
 }
 
@@ -65,6 +66,11 @@ func (s *Set) bind(kind Kind, at string) error {
 	l, err := net.Listen("tcp", at)
 	if err != nil {
 		return err
+	}
+	if kind == AMQP || kind == AMQPS {
+		socket := newSuspendable(l)
+		s.amqp.Put(kind, socket)
+		l = socket
 	}
 	if kind == AMQPS || kind == HTTPS {
 		l = tls.NewListener(l, s.certificates.Listener(kind == AMQPS))

@@ -75,6 +75,9 @@ func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
 	if err := s.notServing(); err != nil {
 		return nil, err
 	}
+	if s.Clients() == httpapi.ClientsStopped {
+		return nil, errClientsStopped
+	}
 	return s.server.Connect(client, user), nil
 }
 

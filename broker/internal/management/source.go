@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +50,9 @@ type Config struct {
 	Listeners      *listeners.Set
 	Alarms         *alarms.Monitor
 	Store          *log.Log
+	// These two are described in broker.Config. They may be nil.
+	OnStopRequest func()
+	SetLogLevel   func(slog.Level)
 }
 
 // Components holds the parts of a broker that the HTTP API uses.
@@ -76,6 +81,10 @@ type Source struct {
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
 	server    *amqpserver.Server
+	clients   struct {
+		sync.Mutex
+		state httpapi.Clients // "" until an operator changes it
+	}
 }
 
 // New returns a source without components.
@@ -129,6 +138,9 @@ func (s *Source) Healthy() error { return s.Life.Failure() }
 func (s *Source) Ready() error {
 	if err := s.Healthy(); err != nil {
 		return err
+	}
+	if s.Clients() == httpapi.ClientsStopped {
+		return errClientsStopped
 	}
 	return s.Life.Readiness()
 }

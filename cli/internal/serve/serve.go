@@ -94,7 +94,10 @@ func serve(c *cli.Context) error {
 // serveOnce runs a broker until a signal arrives or the broker fails.
 func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, systemd *supervisor) error {
 	config.OnCutOff = func(b *broker.Broker) { systemd.ready(c.Context, b) }
-	b, err := broker.Start(c.Context, config)
+	wanted, stop := context.WithCancel(c.Context)
+	defer stop()
+	config.OnStopRequest, config.SetLogLevel = stop, config.Logger.Handler().(adjustable).level.Set
+	b, err := broker.Start(wanted, config)
 	switch {
 	case errors.Is(err, broker.ErrNewcomer):
 		return err
@@ -102,6 +105,8 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 		return nil
 	case err != nil && c.Context.Err() != nil:
 		return context.Canceled
+	case err != nil && wanted.Err() != nil:
+		return nil
 	case err != nil:
 		return startError(err)
 	}
@@ -117,7 +122,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			systemd.reloading()
 			reload(c, b, config)
 			systemd.ready(c.Context, b)
-		case <-c.Context.Done():
+		case <-wanted.Done():
 			running = false
 		case failed = <-b.Failed():
 			running = false

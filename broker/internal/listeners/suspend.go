@@ -1,0 +1,95 @@
+package listeners
+
+import (
+	"errors"
+	"net"
+	"sync"
+)
+
+// suspendable is a TCP listener whose port can be closed and opened again. Accept waits meanwhile,
+// so the server and its connections don't notice.
+type suspendable struct {
+	address net.Addr
+	changed *sync.Cond
+	mu      struct {
+		sync.Mutex
+		socket net.Listener // nil while suspended, and after Close
+		closed bool
+	}
+}
+
+func newSuspendable(socket net.Listener) *suspendable {
+	l := &suspendable{address: socket.Addr()}
+	l.mu.socket, l.changed = socket, sync.NewCond(&l.mu)
+	return l
+}
+
+// Addr implements net.Listener.
+func (l *suspendable) Addr() net.Addr { return l.address }
+
+// Accept implements net.Listener.
+func (l *suspendable) Accept() (net.Conn, error) {
+	for {
+		socket := l.awaitSocket()
+		if socket == nil {
+			return nil, net.ErrClosed
+		}
+		if conn, err := socket.Accept(); !errors.Is(err, net.ErrClosed) {
+			return conn, err
+		}
+	}
+}
+
+// awaitSocket returns the open socket, or nil after Close.
+func (l *suspendable) awaitSocket() net.Listener {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.mu.socket == nil && !l.mu.closed {
+		l.changed.Wait()
+	}
+	return l.mu.socket
+}
+
+// Close implements net.Listener.
+func (l *suspendable) Close() error {
+	l.mu.Lock()
+	l.mu.closed = true
+	l.mu.Unlock()
+	l.changed.Broadcast()
+	return l.suspend()
+}
+
+func (l *suspendable) suspend() error {
+	l.mu.Lock()
+	socket := l.mu.socket
+	l.mu.socket = nil
+	l.mu.Unlock()
+	if socket == nil {
+		return nil
+	}
+	return socket.Close()
+}
+
+func (l *suspendable) resume() (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.socket == nil && !l.mu.closed {
+		l.mu.socket, err = net.Listen("tcp", l.address.String())
+		l.changed.Broadcast()
+	}
+	return err
+}
+
+// SuspendAMQP closes the AMQP ports or opens them again. Unlike RefuseAMQP, it may be called while
+// a server accepts connections.
+func (s *Set) SuspendAMQP(suspend bool) error {
+	var errs []error
+	for _, l := range s.amqp.All() {
+		if suspend {
+			errs = append(errs, l.suspend())
+		} else {
+			errs = append(errs, l.resume())
+		}
+	}
+	return errors.Join(errs...)
+}
