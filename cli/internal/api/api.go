@@ -62,6 +62,7 @@ type Client struct {
 	base           *url.URL
 	User, password string
 	token          string // if set, replaces user and password
+	reason         string // if set, the broker passes it to the clients whose connections it closes
 	client         *http.Client
 }
 
@@ -147,6 +148,13 @@ func (a *Client) Probe(ctx context.Context, path string) error {
 
 // Close closes the idle connections. The client stays usable.
 func (a *Client) Close() { a.client.CloseIdleConnections() }
+
+// WithReason returns a client for the same broker that gives a reason when it closes connections.
+func (a *Client) WithReason(reason string) *Client {
+	other := *a
+	other.reason = strings.Join(strings.Fields(reason), " ") // A header is one line.
+	return &other
+}
 
 // Host returns the broker's HOST:PORT.
 func (a *Client) Host() string { return a.base.Host }
@@ -274,6 +282,9 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 	}
 	if size > 0 {
 		r.ContentLength = size
+	}
+	if a.reason != "" {
+		r.Header.Set("X-Reason", a.reason)
 	}
 	if a.token != "" {
 		r.Header.Set("Authorization", "Bearer "+a.token)

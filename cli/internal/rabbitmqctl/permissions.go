@@ -10,10 +10,48 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
+var permissionCommands = []command{
+	{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the permissions in a vhost", 0, 0, 0, connected, listPermissions},
+	{"list_user_permissions", "[--no-table-headers] <username>", "lists a user's permissions in each vhost", 1, 1, 0, connected, listUserPermissions},
+	{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "sets a user's permissions in a vhost", 4, 4, 0, connected, setPermissions},
+	{"set_permissions_globally", "<username> <conf> <write> <read>", "sets a user's permissions in all vhosts", 4, 4, 0, connected, setPermissionsGlobally},
+	{"clear_permissions", "[--vhost <vhost>] <username>", "removes a user's permissions in a vhost", 1, 1, 0, connected, clearPermissions},
+	{"list_topic_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the topic permissions in a vhost", 0, 0, 0, connected, listTopicPermissions},
+	{"list_user_topic_permissions", "[--no-table-headers] <username>", "lists the topic permissions of a user", 1, 1, 0, connected, listUserTopicPermissions},
+	{"set_topic_permissions", "[--vhost <vhost>] <username> <exchange> <write> <read>", "limits a user's routing keys at a topic exchange", 4, 4, 0, connected, setTopicPermissions},
+	{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes a user's topic permissions for one exchange or all", 1, 2, 0, connected, clearTopicPermissions},
+}
+
+func listPermissions(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Listing permissions for vhost %q ...", x.vhost())
+	return inVhost(x.vhost(), x.list(ctx, api.VhostPath(x.vhost())+"/permissions", parseColumns("user configure write read")))
+}
+
+func listUserPermissions(ctx context.Context, x *ctl, args []string) error {
+	x.say("Listing permissions for user %q ...", args[0])
+	return noUser(args[0], x.list(ctx, api.UserPath(args[0])+"/permissions", parseColumns("vhost configure write read")))
+}
+
 func setPermissions(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting permissions for user %q in vhost %q ...", args[0], x.vhost())
 	p := httpapi.Permission{User: args[0], Vhost: x.vhost(), Configure: args[1], Write: args[2], Read: args[3]}
 	return x.setPermission(ctx, args[0], api.PermissionPath(x.vhost(), args[0]), p)
+}
+
+func setPermissionsGlobally(ctx context.Context, x *ctl, args []string) error {
+	x.say("Setting permissions for user %q in all virtual hosts ...", args[0])
+	var vhosts []httpapi.Vhost
+	if err := x.api.Get(ctx, "vhosts?columns=name", &vhosts); err != nil {
+		return err
+	}
+	quietly := *x
+	quietly.quiet = true
+	for _, v := range vhosts {
+		if err := setPermissions(ctx, quietly.at(v.Name), args); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func clearPermissions(ctx context.Context, x *ctl, args []string) error {
@@ -23,6 +61,16 @@ func clearPermissions(ctx context.Context, x *ctl, args []string) error {
 
 func topicPermissionPath(vhost, user string) string {
 	return "topic-" + api.PermissionPath(vhost, user)
+}
+
+func listTopicPermissions(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Listing topic permissions for vhost %q ...", x.vhost())
+	return inVhost(x.vhost(), x.list(ctx, api.VhostPath(x.vhost())+"/topic-permissions", parseColumns("user exchange write read")))
+}
+
+func listUserTopicPermissions(ctx context.Context, x *ctl, args []string) error {
+	x.say("Listing topic permissions for user %q ...", args[0])
+	return noUser(args[0], x.list(ctx, api.UserPath(args[0])+"/topic-permissions", parseColumns("vhost exchange write read")))
 }
 
 func setTopicPermissions(ctx context.Context, x *ctl, args []string) error {

@@ -1,6 +1,7 @@
-// Package rabbitmqctl accepts the arguments of rabbitmqctl and rabbitmq-diagnostics and imitates
-// their output, so that scripts written for RabbitMQ keep working. commands.go has the table of
-// commands.
+// Package rabbitmqctl accepts the arguments of rabbitmqctl, rabbitmq-diagnostics, rabbitmq-queues
+// and rabbitmq-plugins, and imitates their output, so that scripts written for RabbitMQ keep
+// working. Each topic's file begins with its table of commands, and commands.go assigns the tables
+// to the tools. replaced.go has the commands that only say what to do instead.
 package rabbitmqctl
 
 import (
@@ -9,12 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"maps"
 	"math"
 	"net/http"
-	"os"
+	"net/url"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,9 +22,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
 // Exit codes of RabbitMQ's tools, from sysexits.h.
@@ -42,7 +39,7 @@ const (
 func Invoked(args []string) (name string, rest []string) {
 	for i, arg := range args[:min(2, len(args))] { // Invoked through a link, or as `mirrormq rabbitmqctl`.
 		name := strings.TrimSuffix(filepath.Base(arg), ".exe")
-		if name == "rabbitmqctl" || name == "rabbitmq-diagnostics" {
+		if commandsOf(name) != nil {
 			return name, args[i+1:]
 		}
 	}
@@ -62,6 +59,20 @@ func fail(code int, format string, args ...any) error {
 	return &ctlError{code: code, text: fmt.Sprintf(format, args...)}
 }
 
+// badArgument returns the error for an argument with an invalid value.
+func badArgument(format string, args ...any) error {
+	return &ctlError{exitBadData, "Error (argument validation): Bad argument: " + fmt.Sprintf(format, args...), true}
+}
+
+// asInvalid converts the broker's rejection of a request to a ctlError.
+func asInvalid(err error) error {
+	var f *exit.Error
+	if errors.As(err, &f) && (f.Code == exit.Usage || f.Code == exit.Refused) {
+		return fail(exitUnavailable, "%v", f.Err)
+	}
+	return err
+}
+
 // ctl holds the state of one invocation.
 type ctl struct {
 	name           string // the tool's name
@@ -72,72 +83,29 @@ type ctl struct {
 	styled         io.Writer // standard output without escaping, for bold titles
 	options        map[string]string
 	quiet, headers bool
-}
-
-// valueOptions lists the options that take a value, and switches lists those that take none. Both
-// translate an option to its key in ctl.options.
-var (
-	valueOptions = map[string]string{
-		"-n": "node", "--node": "node", "-t": "timeout", "--timeout": "timeout", "-p": "vhost", "--vhost": "vhost", "--formatter": "formatter",
-		"--priority": "priority", "--apply-to": "apply-to", "--description": "description", "--tags": "tags", "--default-queue-type": "default-queue-type",
-		"--format": "format", "--erlang-cookie": "", "--printer": "", "--hostname": "",
-	}
-	switches = map[string]string{
-		"-q": "quiet", "--quiet": "quiet", "-s": "silent", "--silent": "silent", "--no-table-headers": "no-table-headers", "--dry-run": "dry-run",
-		"-l": "", "--longnames": "", "--online": "", "--offline": "offline", "--local": "local", "--skip-if-unchanged": "", "--help": "help", "-h": "help",
-	}
-)
-
-// parseOptions splits a command line into options and arguments.
-func parseOptions(args []string) (options map[string]string, rest []string, err error) {
-	options = make(map[string]string)
-	for i := 0; i < len(args); i++ {
-		arg := args[i]
-		name, value, given := strings.Cut(arg, "=")
-		to, takes := valueOptions[name]
-		set, is := switches[arg]
-		switch {
-		case arg == "--":
-			return options, append(rest, args[i+1:]...), nil
-		case takes && given:
-			options[to] = value
-		case takes && i+1 < len(args):
-			i++
-			options[to] = args[i]
-		case is:
-			options[set] = "true"
-		case len(arg) > 1 && arg[0] == '-':
-			return nil, nil, fail(exitUsage, "Invalid options for this command:\n\n%s", arg)
-		default:
-			rest = append(rest, arg)
-		}
-	}
-	return options, rest, nil
+	answered       bool // the command has printed its result
+	pid            int  // the broker's process id; 0 if the broker may be on another machine
 }
 
 // Run runs one command of RabbitMQ's tools.
 func Run(ctx context.Context, name string, args []string, in io.Reader, out, errOut io.Writer) int {
 	errOut = ui.Escaping(errOut)
-	options, rest, err := parseOptions(args)
-	if err != nil {
-		return refuse(errOut, name, nil, args, err)
+	if len(args) == 1 && args[0] == "--version" {
+		args = []string{"version"}
 	}
-	if options["help"] != "" || len(rest) == 0 || rest[0] == "help" {
-		if len(rest) == 0 && options["help"] == "" {
-			printHelp(errOut, name)
-			return exitUsage
-		}
-		printHelp(out, name)
+	command, code := chooseCommand(name, args, out, errOut)
+	if command == nil {
+		return code
+	}
+	options, rest, err := parseOptions(args, command.arguments)
+	if err != nil {
+		return refuse(errOut, name, command, args, err)
+	}
+	if options["help"] != "" {
+		command.printHelp(out, name)
 		return exit.OK
 	}
-	i := slices.IndexFunc(commands, func(c command) bool { return c.name == rest[0] })
-	if i < 0 {
-		fmt.Fprintf(errOut, "\nCommand '%s' not found. \n", rest[0])
-		printHelp(errOut, name)
-		return exitUsage
-	}
-	command, rest := &commands[i], rest[1:]
-	if problem := command.checkCount(rest); problem != "" {
+	if problem := command.checkCount(rest[1:]); problem != "" {
 		return refuse(errOut, name, command, args, fail(exitUsage, "%s", problem))
 	}
 	if vhost, given := options["vhost"]; given && vhost == "" {
@@ -151,13 +119,20 @@ func Run(ctx context.Context, name string, args []string, in io.Reader, out, err
 		return refuse(errOut, name, command, args, err)
 	}
 	x := &ctl{
-		name: name, in: in, out: ui.Escaping(out), styled: out, err: errOut, options: options,
+		name: name, broker: cmp.Or(options["node"], hostName()), in: in, out: ui.Escaping(out), styled: out, err: errOut, options: options,
 		quiet: options["quiet"]+options["silent"] != "" || options["formatter"] == "json" || options["formatter"] == "csv", headers: options["silent"]+options["no-table-headers"] == "",
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err = x.connect(ctx, command.waits); err == nil {
-		err = command.run(ctx, x, rest)
+	defer x.close()
+	if command.needs != unconnected {
+		err = x.connect(ctx, command.needs == awaited)
+	}
+	if err == nil {
+		err = command.run(ctx, x, rest[1:])
+	}
+	if err == nil && !x.answered && x.wantsJSON() {
+		err = x.answer("", object{"result": "ok", "node": x.broker})
 	}
 	return x.finish(ctx, command, args, timeout, err)
 }
@@ -186,7 +161,7 @@ func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout tim
 	case err == nil:
 		return exit.OK
 	case errors.As(err, &told):
-		if told.code == exitUsage {
+		if told.code == exitUsage && !told.bare {
 			return refuse(x.err, x.name, c, args, told)
 		}
 	case ctx.Err() != nil || errors.As(err, &refused) && refused.Code == exit.Timeout:
@@ -208,103 +183,9 @@ func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout tim
 func refuse(w io.Writer, name string, c *command, args []string, err error) int {
 	fmt.Fprintf(w, "Error (argument validation): %v\nArguments given:\n\t%s\n", err, strings.Join(args, " "))
 	if c != nil {
-		fmt.Fprintf(w, "\nUsage\n\n%s [--node <node>] [--longnames] [--quiet] %s %s\n", name, c.name, c.arguments)
+		c.printUsage(w, name)
 	}
 	return exitUsage
-}
-
-func printHelp(w io.Writer, name string) {
-	fmt.Fprintf(w, "\nUsage\n\n%s [--node <node>] [--timeout <timeout>] [--longnames] [--quiet] <command> [<command options>]\n\nAvailable commands:\n\n", name)
-	for _, c := range commands {
-		fmt.Fprintf(w, "   %-28s %s\n", c.name, c.help)
-	}
-}
-
-// startPoll is the retry interval while a command waits for the broker to start.
-const startPoll = 100 * time.Millisecond
-
-// connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
-// waits is set, connect waits for the local broker to start.
-func (x *ctl) connect(ctx context.Context, waits bool) error {
-	if list := os.Getenv("MIRRORMQ_API"); list != "" {
-		return x.connectToAny(ctx, strings.Split(list, ","))
-	}
-	for {
-		access, err := localAccess()
-		if err == nil {
-			x.broker = access.Broker
-			if access.API == "" {
-				return fail(exitUnavailable, "%s serves HTTP only over TLS or not at all: set MIRRORMQ_API to its URL, with user and password", access.Broker)
-			}
-			if x.api, err = api.New(access.API); err == nil {
-				x.api.UseAccess(access)
-				return x.checkNode()
-			}
-		}
-		if !waits || base.Sleep(ctx, startPoll) != nil {
-			return err
-		}
-	}
-}
-
-// answerTime is how long one of several brokers may take to answer before the next one is asked.
-const answerTime = 5 * time.Second
-
-// connectToAny chooses the first broker that responds and matches --node. If none does, it chooses
-// the last broker, and the command reports that broker's error. The command itself is never
-// retried, because it may have taken effect.
-func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
-	for i, address := range addresses {
-		a, err := api.New(address)
-		if err != nil {
-			return err
-		}
-		deadline, _ := ctx.Deadline() // Every command has a deadline.
-		wait := time.Until(deadline)
-		if left := len(addresses) - i; left > 1 {
-			wait = min(answerTime, wait/time.Duration(left))
-		}
-		asking, cancel := context.WithTimeout(ctx, wait)
-		var o httpapi.Overview
-		err = a.Get(asking, "overview?own=true", &o)
-		cancel()
-		a.Close()
-		x.api, x.broker = a, cmp.Or(o.Node, a.Host())
-		if (err == nil || exit.Classify(err).Code == exit.Refused) && x.checkNode() == nil {
-			break
-		}
-	}
-	return x.checkNode()
-}
-
-// checkNode returns an error if --node is not the name of the connected broker. It also accepts
-// RabbitMQ's default node name, rabbit@HOST.
-func (x *ctl) checkNode() error {
-	node := x.options["node"]
-	name, host, _ := strings.Cut(node, "@")
-	if node == "" || node == x.broker || name == x.broker || host == x.broker || name == "rabbit" && (host == "" || host == "localhost" || host == hostName()) {
-		return nil
-	}
-	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker on this machine is %s, and it manages the whole cluster", node, x.broker)
-}
-
-func hostName() string {
-	name, _ := os.Hostname() // On an error the name is empty, so it matches no other host.
-	short, _, _ := strings.Cut(name, ".")
-	return short
-}
-
-// localAccess reads the local broker's address and token from its data directory.
-func localAccess() (*localaccess.Access, error) {
-	data := cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") // The default must not depend on the working directory.
-	access, err := localaccess.Read(data)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, fail(exitUnavailable, "there is no broker in %s: set MIRRORMQ_DATA to the broker's data directory, or MIRRORMQ_API to the URL of its API", data)
-	case errors.Is(err, fs.ErrPermission):
-		return nil, fail(exitUnavailable, "Only root or the user who runs the broker can manage it: %v", err)
-	}
-	return access, err
 }
 
 // say prints a status line, unless the options ask for quiet output.
@@ -315,6 +196,22 @@ func (x *ctl) say(format string, args ...any) {
 }
 
 func (x *ctl) vhost() string { return cmp.Or(x.options["vhost"], "/") }
+
+// at returns a copy of x that works in another vhost.
+func (x *ctl) at(vhost string) *ctl {
+	other := *x
+	other.options = maps.Clone(x.options)
+	other.options["vhost"] = vhost
+	return &other
+}
+
+// pathOf returns the API path of a kind of objects in the vhost, or of a named one.
+func (x *ctl) pathOf(kind string, names ...string) string {
+	for _, name := range append([]string{x.vhost()}, names...) {
+		kind += "/" + url.PathEscape(name)
+	}
+	return kind
+}
 
 // put sends a PUT request to the API.
 func (x *ctl) put(ctx context.Context, path string, body any) error {

@@ -5,55 +5,35 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-func ping(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Will ping %s.", x.broker)
-	if err := x.api.Probe(ctx, "/healthz"); err != nil { // Not /readyz: the broker may still be starting.
-		return fail(exitUnavailable, "Failed to connect and authenticate to %s: %v", x.broker, err)
-	}
-	fmt.Fprintln(x.out, "Ping succeeded")
-	return nil
+var statusCommands = []command{
+	{"status", "[--unit <unit>]", "shows the broker's status", 0, 0, 0, connected, status},
+	{"cluster_status", "", "shows the brokers of the cluster", 0, 0, 0, connected, clusterStatus},
+	{"report", "", "shows the status and lists all objects", 0, 0, 0, connected, report},
+	{"memory_breakdown", "[--unit <unit>]", "shows the broker's memory use", 0, 0, 0, connected, memoryBreakdown},
+	{"version", "", "shows the version of RabbitMQ that this program behaves as", 0, 0, 0, unconnected, printVersion},
+	{"server_version", "", "shows the version of RabbitMQ that the broker behaves as", 0, 0, 0, connected, serverVersion},
 }
 
-func printVersion(ctx context.Context, x *ctl, _ []string) error {
+func printVersion(_ context.Context, x *ctl, _ []string) error {
+	return x.answer(httpapi.FollowedRabbitMQ, object{"version": httpapi.FollowedRabbitMQ})
+}
+
+func serverVersion(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Asking node %s for its RabbitMQ version...", x.broker)
 	var version string
 	if err := x.api.Get(ctx, "version", &version); err != nil {
 		return err
 	}
-	fmt.Fprintln(x.out, version)
-	return nil
-}
-
-// ready returns nil if the broker is ready to serve clients.
-func (x *ctl) ready(ctx context.Context) error { return x.api.Probe(ctx, "/readyz") }
-
-func checkRunning(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Checking if RabbitMQ is running on node %s ...", x.broker)
-	if err := x.ready(ctx); err != nil {
-		return fail(exitUnavailable, "RabbitMQ on node %s is not running or has not fully booted yet: %v", x.broker, err)
-	}
-	fmt.Fprintf(x.out, "RabbitMQ on node %s is fully booted and running\n", x.broker)
-	return nil
-}
-
-func awaitStartup(ctx context.Context, x *ctl, _ []string) error {
-	for {
-		if err := x.ready(ctx); err == nil || base.Sleep(ctx, startPoll) != nil {
-			return err
-		}
-		_ = x.connect(ctx, false) // The broker may have restarted with a new address and token.
-	}
+	return x.answer(version, object{"result": "ok", "value": version})
 }
 
 // nodes returns all brokers, with the connected broker first.
@@ -69,115 +49,6 @@ func (x *ctl) nodes(ctx context.Context) ([]httpapi.Node, error) {
 		return nil, fmt.Errorf("%s knows no brokers", x.broker)
 	}
 	return nodes, nil
-}
-
-// alarm is an alarm as RabbitMQ lists it.
-type alarm struct {
-	Node     string `json:"node"`
-	Resource string `json:"resource"`
-}
-
-func alarmsOf(nodes []httpapi.Node) []alarm {
-	alarms := []alarm{}
-	for _, n := range nodes {
-		if n.MemoryAlarm {
-			alarms = append(alarms, alarm{n.Name, "memory"})
-		}
-		if n.DiskAlarm {
-			alarms = append(alarms, alarm{n.Name, "disk"})
-		}
-	}
-	return alarms
-}
-
-func alarmTexts(alarms []alarm) (texts []string) {
-	for _, a := range alarms {
-		texts = append(texts, map[string]string{"memory": "Memory alarm", "disk": "Free disk space alarm"}[a.Resource]+" on node "+a.Node)
-	}
-	return texts
-}
-
-func checkLocalAlarms(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Asking node %s to report any local resource alarms ...", x.broker)
-	nodes, err := x.nodes(ctx)
-	if err != nil {
-		return err
-	}
-	if alarms := alarmsOf(nodes[:1]); len(alarms) > 0 {
-		return fail(exitUnavailable, "Node %s reported local alarms:\n\n%s", x.broker, strings.Join(alarmTexts(alarms), "\n"))
-	}
-	x.say("Node %s reported no local alarms", x.broker)
-	return nil
-}
-
-func checkAlarms(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Asking node %s to report any known resource alarms ...", x.broker)
-	nodes, err := x.nodes(ctx)
-	if err != nil {
-		return err
-	}
-	if alarms := alarmsOf(nodes); len(alarms) > 0 {
-		return fail(exitUnavailable, "Alarms in the cluster:\n\n%s", strings.Join(alarmTexts(alarms), "\n"))
-	}
-	x.say("Node %s reported no alarms, local or clusterwide", x.broker)
-	return nil
-}
-
-func checkPorts(ctx context.Context, x *ctl, _ []string) error {
-	x.say("Testing TCP connections to all active listeners on node %s ...", x.broker)
-	var o httpapi.Overview
-	if err := x.api.Get(ctx, "overview?own=true", &o); err != nil {
-		return err
-	}
-	var reached, missed []string
-	for _, l := range listenersOf(&o) {
-		host := l.Interface
-		if ip := net.ParseIP(strings.Trim(host, "[]")); ip == nil || ip.IsUnspecified() {
-			host = "127.0.0.1"
-		}
-		port := strconv.Itoa(l.Port)
-		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", net.JoinHostPort(strings.Trim(host, "[]"), port))
-		if err != nil {
-			missed = append(missed, port)
-			continue
-		}
-		_ = conn.Close() // Nothing was sent.
-		reached = append(reached, port)
-	}
-	if missed != nil {
-		return fail(exitUnavailable, "Connection attempts to some ports of node %s failed: %s", x.broker, strings.Join(missed, ", "))
-	}
-	fmt.Fprintf(x.out, "Successfully connected to ports %s on node %s.\n", strings.Join(reached, ", "), x.broker)
-	return nil
-}
-
-// listener is a listener as RabbitMQ lists it.
-type listener struct {
-	Interface string `json:"interface"`
-	Node      string `json:"node"`
-	Port      int    `json:"port"`
-	Protocol  string `json:"protocol"`
-	Purpose   string `json:"purpose"`
-}
-
-var purposes = map[string]string{
-	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API", "https": "HTTP API over TLS (HTTPS)",
-	"http/prometheus": "Prometheus exporter API over HTTP",
-}
-
-func listenersOf(o *httpapi.Overview) []listener {
-	listeners := []listener{}
-	if o.Listeners == nil {
-		return listeners
-	}
-	for _, l := range *o.Listeners {
-		at := l.Address
-		if strings.Contains(at, ":") {
-			at = "[" + at + "]"
-		}
-		listeners = append(listeners, listener{at, l.Node, l.Port, l.Protocol, purposes[l.Protocol]})
-	}
-	return listeners
 }
 
 // section is a part of a status: a title and its lines.
@@ -200,19 +71,61 @@ func (x *ctl) writeSections(sections []section) {
 	}
 }
 
-func (x *ctl) writeObject(v any) error {
-	text, err := json.Marshal(v)
-	if err == nil {
-		_, err = x.out.Write(append(text, '\n'))
+// sizeFormat returns a function that formats a number of bytes in the unit that --unit asks for.
+func (x *ctl) sizeFormat() (func(bytes int64) string, error) {
+	unit := strings.ToLower(cmp.Or(x.options["unit"], "gb"))
+	factor := map[string]float64{"bytes": 1, "kb": 1e3, "kilobytes": 1e3, "mb": 1e6, "megabytes": 1e6, "gb": 1e9, "gigabytes": 1e9, "tb": 1e12, "terabytes": 1e12}[unit]
+	if factor == 0 {
+		return nil, fail(exitUsage, "unit '%s' is not supported. Please use one of: bytes, mb, gb", unit)
+	}
+	decimals := 4
+	if factor == 1 {
+		decimals = 0
+	}
+	return func(bytes int64) string {
+		return strconv.FormatFloat(float64(bytes)/factor, 'f', decimals, 64) + " " + unit
+	}, nil
+}
+
+// memoryBreakdown has one category, because Go's heap does not tell queues from connections.
+func memoryBreakdown(ctx context.Context, x *ctl, _ []string) error {
+	size, err := x.sizeFormat()
+	if err != nil {
+		return err
+	}
+	x.say("Reporting memory breakdown on node %s...", x.broker)
+	nodes, err := x.nodes(ctx)
+	if err != nil {
+		return err
+	}
+	used := nodes[0].MemoryUsed
+	return x.answer("other_system: "+size(used)+" (100.0%)", object{"other_system": object{"bytes": used, "percentage": 100}})
+}
+
+func report(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Reporting server status of node %s ...", x.broker)
+	run := func(x *ctl, parts ...action) error {
+		for _, part := range parts {
+			fmt.Fprintln(x.out)
+			if err := part(ctx, x, nil); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	var vhosts []httpapi.Vhost
+	err := cmp.Or(run(x, status, clusterStatus, listConnections, listChannels, listGlobalParameters), x.api.Get(ctx, "vhosts?columns=name", &vhosts))
+	for i := 0; i < len(vhosts) && err == nil; i++ {
+		err = run(x.at(vhosts[i].Name), listQueues, listExchanges, listBindings, listPermissions, policies.list, listParameters)
 	}
 	return err
 }
 
-func gigabytes(bytes int64) string {
-	return strconv.FormatFloat(float64(bytes)/1e9, 'f', 4, 64) + " gb"
-}
-
 func status(ctx context.Context, x *ctl, _ []string) error {
+	size, err := x.sizeFormat()
+	if err != nil {
+		return err
+	}
 	x.say("Status of node %s ...", x.broker)
 	nodes, err := x.nodes(ctx)
 	if err != nil {
@@ -225,9 +138,8 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 	}
 	n, listeners, alarms := &nodes[0], listenersOf(&o), alarmsOf(nodes)
 	pid, _ := strconv.Atoi(n.PID)
-	if x.options["formatter"] == "json" {
-		type object = map[string]any
-		return x.writeObject(object{
+	if x.wantsJSON() {
+		return x.answer("", object{
 			"active_plugins": []string{}, "alarms": alarms, "data_directory": n.DataDirectory, "disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit,
 			"erlang_version": o.Runtime, "is_under_maintenance": false, "listeners": listeners, "os": runtime.GOOS, "pid": pid,
 			"file_descriptors": object{"total_used": n.FilesUsed, "total_limit": n.FilesTotal, "sockets_used": n.SocketsUsed, "sockets_limit": n.SocketsTotal},
@@ -239,7 +151,7 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 	}
 	var ports []string
 	for _, l := range listeners {
-		ports = append(ports, fmt.Sprintf("Interface: %s, port: %d, protocol: %s, purpose: %s", l.Interface, l.Port, l.Protocol, l.Purpose))
+		ports = append(ports, l.String())
 	}
 	x.writeSections([]section{
 		{"Runtime", []string{
@@ -248,9 +160,9 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 		}},
 		{"Data directory", []string{"Node data directory: " + n.DataDirectory}},
 		{"Alarms", alarmTexts(alarms)},
-		{"Memory", []string{"Total memory used: " + gigabytes(n.MemoryUsed), "Calculation strategy: rss", "Memory high watermark setting: computed to: " + gigabytes(n.MemoryLimit)}},
+		{"Memory", []string{"Total memory used: " + size(n.MemoryUsed), "Calculation strategy: rss", "Memory high watermark setting: computed to: " + size(n.MemoryLimit)}},
 		{"File Descriptors", []string{fmt.Sprintf("Total: %d, limit: %d", n.FilesUsed, n.FilesTotal), fmt.Sprintf("Sockets: %d, limit: %d", n.SocketsUsed, n.SocketsTotal)}},
-		{"Free Disk Space", []string{"Low free disk space watermark: " + gigabytes(n.DiskFreeLimit), "Free disk space: " + gigabytes(n.DiskFree)}},
+		{"Free Disk Space", []string{"Low free disk space watermark: " + size(n.DiskFreeLimit), "Free disk space: " + size(n.DiskFree)}},
 		{"Totals", []string{
 			fmt.Sprint("Connection count: ", o.ObjectTotals.Connections), fmt.Sprint("Queue count: ", o.ObjectTotals.Queues), fmt.Sprint("Virtual host count: ", len(vhosts)),
 		}},
@@ -288,8 +200,8 @@ func clusterStatus(ctx context.Context, x *ctl, _ []string) error {
 		state[n.Name] = "not under maintenance"
 		maintenance = append(maintenance, "Node: "+n.Name+", status: not under maintenance")
 	}
-	if x.options["formatter"] == "json" {
-		return x.writeObject(map[string]any{
+	if x.wantsJSON() {
+		return x.answer("", map[string]any{
 			"alarms": alarms, "cluster_name": o.ClusterName, "disk_nodes": all, "feature_flags": []string{}, "listeners": listeners,
 			"maintenance_status": state, "partitions": map[string]any{}, "ram_nodes": []string{}, "running_nodes": running, "versions": described,
 		})

@@ -1,0 +1,151 @@
+package rabbitmqctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+var clientCommands = []command{
+	{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, connected, listConnections},
+	{"list_channels", "[<column>, ...]", "lists channels", 0, -1, 0, connected, listChannels},
+	{"list_consumers", "[--vhost <vhost>] [<column>, ...]", "lists consumers", 0, -1, 0, connected, listConsumers},
+	{"close_connection", "<connection pid or name> <explanation>", "closes a connection", 2, 2, 0, connected, closeConnection},
+	{"close_all_user_connections", "<username> <explanation>", "closes a user's connections", 2, 2, 0, connected, closeUserConnections},
+	{
+		"close_all_connections", "[--vhost <vhost>] [--limit <limit>] [--global] [--per-connection-delay <milliseconds>] <explanation>",
+		"closes the connections of a vhost, or with --global those of this broker", 1, 1, 0, connected, closeAllConnections,
+	},
+}
+
+var (
+	connectionColumns = parseColumns(`name pid node user vhost peer_host peer_port host port state channels protocol auth_mechanism ssl ssl_protocol ssl_cipher
+		timeout frame_max channel_max client_properties connected_at recv_oct recv_cnt send_oct send_cnt send_pend type
+		ssl_key_exchange ssl_hash peer_cert_subject peer_cert_issuer peer_cert_validity`)
+	channelColumns = parseColumns(`pid connection name number user vhost transactional confirm consumer_count messages_unacknowledged
+		messages_uncommitted acks_uncommitted messages_unconfirmed prefetch_count global_prefetch_count state`)
+	consumerColumns = parseColumns("queue_name=queue.name channel_pid consumer_tag ack_required prefetch_count active activity_status arguments")
+)
+
+// pidOf returns a function that makes an Erlang pid from the given fields of an item: the broker's
+// name and the name of a connection or a channel. Scripts pass pids on as words, and names have spaces.
+func pidOf(broker, name string) func(gjson.Result) string {
+	return func(item gjson.Result) string {
+		hash := fnv.New64a()
+		_, _ = hash.Write([]byte(item.Get(name).Str))
+		return fmt.Sprintf("<%s.0.%d.0>", item.Get(broker).Str, hash.Sum64())
+	}
+}
+
+func (x *ctl) connections(ctx context.Context) ([]gjson.Result, error) {
+	items, err := x.fetch(ctx, "connections")
+	derive(items, "pid", pidOf("node", "name"))
+	return items, err
+}
+
+func listConnections(ctx context.Context, x *ctl, args []string) error {
+	columns, err := chosen(connectionColumns, args, "user peer_host peer_port state")
+	if err != nil {
+		return err
+	}
+	x.say("Listing connections ...")
+	items, err := x.connections(ctx)
+	if err != nil {
+		return err
+	}
+	return x.write(items, columns)
+}
+
+func listChannels(ctx context.Context, x *ctl, args []string) error {
+	columns, err := chosen(channelColumns, args, "pid user consumer_count messages_unacknowledged")
+	if err != nil {
+		return err
+	}
+	x.say("Listing channels ...")
+	items, err := x.fetch(ctx, "channels")
+	if err != nil {
+		return err
+	}
+	derive(items, "pid", pidOf("node", "name"))
+	derive(items, "connection", pidOf("node", "connection_details.name"))
+	return x.write(items, columns)
+}
+
+func listConsumers(ctx context.Context, x *ctl, args []string) error {
+	columns, err := chosen(consumerColumns, args, "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments")
+	if err != nil {
+		return err
+	}
+	x.say("Listing consumers in vhost %s ...", x.vhost())
+	items, err := x.fetchOfVhost(ctx, "consumers")
+	if err != nil {
+		return err
+	}
+	derive(items, "channel_pid", pidOf("channel_details.node", "channel_details.name"))
+	return x.write(items, columns)
+}
+
+// closeConnections closes the connections that the callback selects, and returns their number. It
+// follows --limit and --per-connection-delay.
+func (x *ctl) closeConnections(ctx context.Context, reason string, selected func(gjson.Result) bool) (closed int, err error) {
+	limit, badLimit := x.number("limit", 0)
+	delay, badDelay := x.number("per-connection-delay", 0)
+	items, err := x.connections(ctx)
+	if err := cmp.Or(badLimit, badDelay, err); err != nil {
+		return 0, err
+	}
+	for _, c := range items {
+		if !selected(c) || limit > 0 && closed == limit {
+			continue
+		}
+		if closed > 0 && base.Sleep(ctx, time.Duration(delay)*time.Millisecond) != nil {
+			return closed, ctx.Err()
+		}
+		err := x.api.WithReason(reason).Do(ctx, http.MethodDelete, "connections/"+url.PathEscape(c.Get("name").Str), nil, nil)
+		if err != nil && !exit.IsNotFound(err) { // The client may have left meanwhile.
+			return closed, err
+		}
+		closed++
+	}
+	return closed, nil
+}
+
+func closeConnection(ctx context.Context, x *ctl, args []string) error {
+	x.say("Closing connection %s, reason: %s...", args[0], args[1])
+	closed, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("pid").Str == args[0] || c.Get("name").Str == args[0] })
+	if err == nil && closed == 0 {
+		return fail(exitUnavailable, "there is no connection %s: see rabbitmqctl list_connections pid name", args[0])
+	}
+	return err
+}
+
+func closeUserConnections(ctx context.Context, x *ctl, args []string) error {
+	x.say("Closing connections of user %s, reason: %s...", args[0], args[1])
+	_, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("user").Str == args[0] })
+	return err
+}
+
+func closeAllConnections(ctx context.Context, x *ctl, args []string) error {
+	field, value := "vhost", x.vhost()
+	if x.has("global") {
+		field, value = "node", x.broker
+		x.say("Closing all connections to node %s (across all vhosts), reason: %s...", x.broker, args[0])
+	} else {
+		x.say("Closing %s connections in vhost %s, reason: %s...", cmp.Or(strings.TrimLeft(x.options["limit"], "0"), "all"), x.vhost(), args[0])
+	}
+	closed, err := x.closeConnections(ctx, args[0], func(c gjson.Result) bool { return c.Get(field).Str == value })
+	if err != nil {
+		return err
+	}
+	return x.value(fmt.Sprintf("Closed %d connections", closed))
+}

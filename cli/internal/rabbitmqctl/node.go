@@ -1,0 +1,220 @@
+package rabbitmqctl
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+var nodeCommands = []command{
+	{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, 5 * time.Minute, awaited, awaitStartup},
+	{"wait", "[<pidfile>] [--pid|-P <pid>] [--timeout <timeout>]", "waits until the broker serves clients", 0, 1, 5 * time.Minute, unconnected, wait},
+	{"stop", "[--idempotent] [<pidfile>]", "stops the broker, and waits for that", 0, 1, 0, unconnected, stop},
+	{"shutdown", "[--wait] [--no-wait]", "stops the broker", 0, 0, 2 * time.Minute, connected, shutdown},
+	{"stop_app", "", "closes the AMQP ports and connections; the broker keeps its copies up to date", 0, 0, 0, connected, stopApp},
+	{"start_app", "", "serves clients again after stop_app", 0, 0, 0, connected, startApp},
+	{"suspend_listeners", "", "closes the AMQP ports, and keeps the open connections", 0, 0, 0, connected, suspendListeners},
+	{"resume_listeners", "", "opens the AMQP ports again after suspend_listeners", 0, 0, 0, connected, resumeListeners},
+	{"set_log_level", "<log_level>", "sets the log level, until the broker restarts or reloads", 1, 1, 0, connected, setLogLevel},
+	{"force_gc", "", "collects garbage, and returns free memory to the system", 0, 0, 0, connected, collectGarbage},
+}
+
+// ready returns nil if the broker is ready to serve clients.
+func (x *ctl) ready(ctx context.Context) error { return x.api.Probe(ctx, "/readyz") }
+
+func awaitStartup(ctx context.Context, x *ctl, _ []string) error {
+	return x.awaitReady(ctx, func() bool { return false })
+}
+
+// awaitReady waits until the broker serves clients, or the callback reports that its process is gone.
+func (x *ctl) awaitReady(ctx context.Context, gone func() bool) error {
+	for {
+		if gone() {
+			return fail(exitFailed, "Error: process is not running.")
+		}
+		err := x.connect(ctx, false) // The broker may have restarted with a new address and token.
+		if err == nil {
+			err = x.ready(ctx)
+		} else if !errors.Is(err, errNoBroker) {
+			return err
+		}
+		if err == nil {
+			return nil
+		}
+		if err := base.Sleep(ctx, startPoll); err != nil {
+			return err
+		}
+	}
+}
+
+// wait does not read the pid file, because the broker writes none: the data directory names the
+// broker's process.
+func wait(ctx context.Context, x *ctl, args []string) error {
+	pid, err := x.number("pid", 0)
+	switch {
+	case err != nil:
+		return err
+	case len(args) > 0 && x.has("pid"):
+		return fail(exitUsage, "Cannot specify both pid and pidfile")
+	case len(args) == 0 && pid == 0:
+		return fail(exitUsage, "No pid or pidfile specified")
+	}
+	if err := x.awaitReady(ctx, func() bool { return pid > 0 && !isRunning(pid) }); err != nil {
+		return err
+	}
+	x.say("Applications 'rabbit_and_plugins' are running on node '%s'", x.broker)
+	return nil
+}
+
+func isRunning(pid int) bool {
+	p, err := os.FindProcess(pid)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = p.Release() }()
+	return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
+}
+
+// answers reports whether the broker's HTTP server is up.
+func (x *ctl) answers(ctx context.Context) bool {
+	var unreachable *url.Error
+	return !errors.As(x.api.Probe(ctx, "/healthz"), &unreachable)
+}
+
+func stop(ctx context.Context, x *ctl, _ []string) error {
+	err := x.connect(ctx, false)
+	x.say("Stopping and halting node %s ...", x.broker)
+	if x.has("idempotent") && (errors.Is(err, errNoBroker) || err == nil && !x.answers(ctx) && ctx.Err() == nil) {
+		return x.value("Node " + x.broker + " is no longer running")
+	}
+	if err != nil {
+		return err
+	}
+	if err := x.requestStop(ctx); err != nil {
+		return err
+	}
+	return x.awaitExit(ctx)
+}
+
+func shutdown(ctx context.Context, x *ctl, _ []string) error {
+	if x.has("no-wait") {
+		return x.requestStop(ctx)
+	}
+	nodes, err := x.nodes(ctx)
+	if err != nil {
+		return err
+	}
+	pid := nodes[0].PID
+	x.say("Shutting down RabbitMQ node %s running at PID %s", x.broker, pid)
+	if err := x.requestStop(ctx); err != nil {
+		return err
+	}
+	x.say("Waiting for PID %s to terminate", pid)
+	if err := x.awaitExit(ctx); err != nil {
+		return err
+	}
+	x.say("RabbitMQ node %s running at PID %s successfully shut down", x.broker, pid)
+	return nil
+}
+
+// requestStop asks over HTTP. A signal could hit another process, because a broker in a container
+// has other process ids than its host.
+func (x *ctl) requestStop(ctx context.Context) error {
+	return x.control(ctx, http.MethodPost, "stop", nil)
+}
+
+// exitTime is how long a process may take to end after it has closed its HTTP port. After that time,
+// the process id belongs to a zombie or to a process of another container.
+const exitTime = 5 * time.Second
+
+// awaitExit waits until the broker has stopped, so that a script can start it again at once.
+func (x *ctl) awaitExit(ctx context.Context) error {
+	for x.answers(ctx) && base.Sleep(ctx, startPoll) == nil {
+	}
+	for end := time.Now().Add(exitTime); x.pid > 0 && isRunning(x.pid) && time.Now().Before(end) && base.Sleep(ctx, startPoll/5) == nil; {
+	}
+	return ctx.Err()
+}
+
+// control sends a request that acts on the connected broker alone.
+func (x *ctl) control(ctx context.Context, method, path string, body any) error {
+	err := x.api.Do(ctx, method, "broker/"+path, body, nil)
+	if exit.IsNotFound(err) {
+		return fail(exitUnavailable, "%s runs a release that lacks this command: upgrade it", x.broker)
+	}
+	return asInvalid(err)
+}
+
+func (x *ctl) adjust(ctx context.Context, to httpapi.Settings) error {
+	return x.control(ctx, http.MethodPut, "settings", to)
+}
+
+// isStopped reports whether stop_app is in force.
+func (x *ctl) isStopped(ctx context.Context) bool {
+	var state httpapi.Clients
+	return x.api.Get(ctx, "broker/clients", &state) == nil && state == httpapi.ClientsStopped
+}
+
+func stopApp(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Stopping rabbit application on node %s ...", x.broker)
+	return x.adjust(ctx, httpapi.Settings{Clients: httpapi.ClientsStopped})
+}
+
+func startApp(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Starting node %s ...", x.broker)
+	if !x.answers(ctx) {
+		return fail(exitUnavailable, "unable to perform an operation on node '%s': start it with mirrormq serve", x.broker)
+	}
+	if x.isStopped(ctx) {
+		if err := x.adjust(ctx, httpapi.Settings{Clients: httpapi.ClientsServed}); err != nil {
+			return err
+		}
+	}
+	return awaitStartup(ctx, x, nil)
+}
+
+func suspendListeners(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Will suspend client connection listeners on node %s. The node will no longer accept client connections!", x.broker)
+	return x.setListeners(ctx, httpapi.ClientsSuspended)
+}
+
+func resumeListeners(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Will resume client connection listeners on node %s. The node will now accept client connections", x.broker)
+	return x.setListeners(ctx, httpapi.ClientsServed)
+}
+
+func (x *ctl) setListeners(ctx context.Context, state httpapi.Clients) error {
+	if x.isStopped(ctx) {
+		return fail(exitUsage, "this command requires the 'rabbit' app to be running on the target node. Start it with 'rabbitmqctl start_app'.")
+	}
+	return x.adjust(ctx, httpapi.Settings{Clients: state})
+}
+
+// logLevels translates RabbitMQ's log levels. The broker's gravest records have the level "error".
+var logLevels = map[string]slog.Level{
+	"debug": slog.LevelDebug, "info": slog.LevelInfo, "notice": slog.LevelInfo, "warning": slog.LevelWarn, "error": slog.LevelError,
+	"critical": slog.LevelError, "alert": slog.LevelError, "emergency": slog.LevelError, "none": slog.LevelError + 1,
+}
+
+func setLogLevel(ctx context.Context, x *ctl, args []string) error {
+	level, known := logLevels[args[0]]
+	if !known {
+		return fail(exitUnavailable, "level %s is not supported. Try one of debug, info, warning, error, critical, none", args[0])
+	}
+	x.say("Setting log level to %q ...", args[0])
+	return x.adjust(ctx, httpapi.Settings{LogLevel: &level})
+}
+
+func collectGarbage(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Will ask all processes on node %s to schedule a full sweep GC", x.broker)
+	return x.control(ctx, http.MethodPost, "collect-garbage", nil)
+}

@@ -1,0 +1,152 @@
+package rabbitmqctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/savedtext"
+)
+
+
+// builtInPlugins lists the plugins whose work the broker does, in alphabetical order.
+var builtInPlugins = []string{
+	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_management", "rabbitmq_management_agent",
+	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_web_dispatch",
+}
+
+// pluginPorts holds the protocols of the plugins that open a port. The other built-in plugins work
+// whether or not they are enabled.
+var pluginPorts = map[string][]string{"rabbitmq_management": {"http", "https"}, "rabbitmq_prometheus": {"http/prometheus"}}
+
+// dependenciesOf returns the built-in plugins that a plugin enables implicitly.
+func dependenciesOf(name string) []string {
+	switch {
+	case pluginPorts[name] != nil:
+		return []string{"rabbitmq_management_agent", "rabbitmq_web_dispatch"}
+	case strings.HasSuffix(name, "_management"), name == "rabbitmq_top", name == "rabbitmq_tracing":
+		return append([]string{"rabbitmq_management"}, dependenciesOf("rabbitmq_management")...)
+	}
+	return nil
+}
+
+// withDependencies returns the plugins and their dependencies, sorted.
+func withDependencies(names []string) []string {
+	all := slices.Clone(names)
+	for _, name := range names {
+		all = append(all, dependenciesOf(name)...)
+	}
+	return sortedSet(all)
+}
+
+func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+
+func without(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
+}
+
+// onlyBuiltIn returns the plugins that MirrorMQ has.
+func onlyBuiltIn(names []string) []string { return without(names, without(names, builtInPlugins)) }
+
+// pluginSet is the state of the plugins: in the file enabled_plugins, and in the broker.
+type pluginSet struct {
+	path    string   // of the file; "" if the broker does not read RabbitMQ's configuration
+	enabled []string // explicitly; without a file, those that work
+	online  bool     // a broker answered
+	working []string // the built-in plugins that work in that broker
+}
+
+// plugins reads the file and, except with --offline, asks the broker.
+func (x *ctl) plugins(ctx context.Context) (*pluginSet, error) {
+	if x.has("online") && x.has("offline") {
+		return nil, badArgument("Cannot set both online and offline")
+	}
+	p := &pluginSet{path: os.Getenv("RABBITMQ_ENABLED_PLUGINS_FILE"), working: builtInPlugins}
+	if dir := os.Getenv("MIRRORMQ_RABBITMQ_CONFIG"); dir != "" {
+		p.path = cmp.Or(p.path, filepath.Join(dir, "enabled_plugins"))
+	}
+	if !x.has("offline") {
+		if err := p.ask(ctx, x); err != nil && x.has("online") {
+			return nil, err
+		}
+	}
+	if p.path == "" {
+		p.enabled = p.working
+		return p, nil
+	}
+	names, err := readPlugins(p.path)
+	if err != nil {
+		return nil, fail(exitBadData, "Could not read enabled plugins file: %v", err)
+	}
+	p.enabled = sortedSet(names)
+	return p, nil
+}
+
+// ask finds out which plugins work in the running broker.
+func (p *pluginSet) ask(ctx context.Context, x *ctl) error {
+	if err := x.connect(ctx, false); err != nil {
+		return err
+	}
+	listeners, err := x.listeners(ctx)
+	if err != nil {
+		return err
+	}
+	p.online = true
+	for name, protocols := range pluginPorts {
+		if !slices.ContainsFunc(listeners, func(l listener) bool { return slices.Contains(protocols, l.Protocol) }) {
+			p.working = without(p.working, []string{name})
+		}
+	}
+	return nil
+}
+
+// running returns the plugins that are enabled, and work in the running broker.
+func (p *pluginSet) running() []string {
+	if !p.online {
+		return nil
+	}
+	all := withDependencies(p.enabled)
+	return without(all, without(all, p.working))
+}
+
+// save writes the file. It writes in place, because containers often have the file as a mount.
+func (p *pluginSet) save(names []string) error {
+	switch {
+	case slices.Equal(names, p.enabled):
+		return nil
+	case p.path == "":
+		return unsupported("this broker reads no enabled_plugins: choose its ports with mirrormq serve --http and --prometheus, or set MIRRORMQ_RABBITMQ_CONFIG")
+	}
+	if err := os.WriteFile(p.path, []byte("["+strings.Join(names, ",")+"].\n"), 0o644); err != nil {
+		return fail(exitBadData, "Could not update enabled plugins file: %v", err)
+	}
+	return nil
+}
+
+var (
+	erlangComment = regexp.MustCompile(`%.*`)
+	erlangList    = regexp.MustCompile(`^\s*(?:\[([\w\s,']*)\]\s*\.\s*)?$`)
+	erlangAtom    = regexp.MustCompile(`\w+`)
+)
+
+// readPlugins returns the names in a file enabled_plugins. A missing file has none.
+func readPlugins(path string) ([]string, error) {
+	text, err := savedtext.ReadFile(path, 1<<20)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	list := erlangList.FindSubmatch(erlangComment.ReplaceAll(text, nil))
+	if list == nil {
+		return nil, fmt.Errorf("%s: write the plugins like this: [rabbitmq_management,rabbitmq_prometheus].", path)
+	}
+	return erlangAtom.FindAllString(string(list[1]), -1), nil
+}

@@ -1,0 +1,127 @@
+package rabbitmqctl
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+var vhostCommands = []command{
+	{"add_vhost", "<vhost> [--description|-d <description> --tags \"<tag1>,<tag2>,<...>\" --default-queue-type <quorum|classic|stream>]", "creates a vhost", 1, 1, 0, connected, addVhost},
+	{"delete_vhost", "<vhost>", "deletes a vhost with its queues", 1, 1, 0, connected, deleteVhost},
+	{"list_vhosts", "[--no-table-headers] [<column>, ...]", "lists vhosts", 0, -1, 0, connected, listVhosts},
+	{"set_vhost_tags", "<vhost> <tag> [...]", "replaces a vhost's tags", 1, -1, 0, connected, setVhostTags},
+	{"update_vhost_metadata", "<vhost> [--description|-d <description>] [--tags <tags>] [--default-queue-type <quorum|classic>]", "changes a vhost's description, tags or queue type", 1, 1, 0, connected, updateVhost},
+	{"enable_vhost_protection_from_deletion", "<vhost>", "protects a vhost from deletion", 1, 1, 0, connected, protectVhost("Protecting", http.MethodPost)},
+	{"disable_vhost_protection_from_deletion", "<vhost>", "allows a vhost to be deleted again", 1, 1, 0, connected, protectVhost("No longer protecting", http.MethodDelete)},
+	{"restart_vhost", "[--vhost <vhost>]", "checks that a vhost exists; a vhost can't stop on its own", 0, 0, 0, connected, restartVhost},
+	{"trace_off", "[--vhost <vhost>]", "checks that a vhost exists; tracing is always off", 0, 0, 0, connected, traceOff},
+}
+
+var vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
+
+func addVhost(ctx context.Context, x *ctl, args []string) error {
+	x.say("Adding vhost %q ...", args[0])
+	if there, err := x.api.Has(ctx, api.VhostPath(args[0])); err != nil || there { // An existing vhost is left unchanged.
+		return err
+	}
+	return asInvalid(x.put(ctx, api.VhostPath(args[0]), x.vhostMetadata()))
+}
+
+// noVhost returns the error for a missing vhost. As in RabbitMQ, it is printed without "Error:".
+func noVhost(name string) error {
+	return &ctlError{exitBadData, fmt.Sprintf("Virtual host '%s' does not exist", name), true}
+}
+
+func deleteVhost(ctx context.Context, x *ctl, args []string) error {
+	x.say("Deleting vhost %q ...", args[0])
+	return asInvalid(inVhost(args[0], x.remove(ctx, api.VhostPath(args[0]))))
+}
+
+func listVhosts(ctx context.Context, x *ctl, args []string) error {
+	columns, err := chosen(vhostColumns, args, "name")
+	if err != nil {
+		return err
+	}
+	x.say("Listing vhosts ...")
+	return x.list(ctx, "vhosts", columns)
+}
+
+// vhostMetadata returns the fields of a vhost that the options set.
+func (x *ctl) vhostMetadata() object {
+	body := object{}
+	for _, option := range []string{"description", "tags"} {
+		if value, given := x.options[option]; given {
+			body[option] = value
+		}
+	}
+	if kind := x.options["default-queue-type"]; kind != "" {
+		body["default_queue_type"] = kind
+	}
+	return body
+}
+
+// changeVhost sets the given fields of an existing vhost, and keeps the others.
+func (x *ctl) changeVhost(ctx context.Context, name string, fields object) error {
+	var v httpapi.Vhost
+	if err := x.api.Get(ctx, api.VhostPath(name), &v); exit.IsNotFound(err) {
+		return fail(exitBadData, "Virtual host %q does not exist", name)
+	} else if err != nil {
+		return err
+	}
+	body := object{"description": v.Description, "tags": v.Tags}
+	maps.Copy(body, fields)
+	return asInvalid(x.put(ctx, api.VhostPath(name), body))
+}
+
+func setVhostTags(ctx context.Context, x *ctl, args []string) error {
+	x.say("Setting tags for virtual host %q to [%s] ...", args[0], strings.Join(args[1:], ", "))
+	return x.changeVhost(ctx, args[0], object{"tags": args[1:]})
+}
+
+func updateVhost(ctx context.Context, x *ctl, args []string) error {
+	x.say("Updating metadata of vhost %q ...", args[0])
+	return x.changeVhost(ctx, args[0], x.vhostMetadata())
+}
+
+func protectVhost(doing, method string) action {
+	return func(ctx context.Context, x *ctl, args []string) error {
+		x.say("%s virtual host %q from deletion ...", doing, args[0])
+		return inVhost(args[0], x.api.Do(ctx, method, api.VhostPath(args[0])+"/deletion/protection", nil, nil))
+	}
+}
+
+// inVhost converts the API's "not found" to the error for a missing vhost.
+func inVhost(name string, err error) error {
+	if exit.IsNotFound(err) {
+		return noVhost(name)
+	}
+	return err
+}
+
+// checkVhost returns an error unless the vhost of the command line exists.
+func (x *ctl) checkVhost(ctx context.Context) error {
+	return inVhost(x.vhost(), x.api.Get(ctx, api.VhostPath(x.vhost()), &httpapi.Vhost{}))
+}
+
+func restartVhost(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Trying to restart vhost '%s' on node '%s' ...", x.vhost(), x.broker)
+	if err := x.checkVhost(ctx); err != nil {
+		return err
+	}
+	return x.message("Vhost '%s' is already running on node '%s'", x.vhost(), x.broker)
+}
+
+func traceOff(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Stopping tracing for vhost %q ...", x.vhost())
+	if err := x.checkVhost(ctx); err != nil {
+		return err
+	}
+	return x.value("Trace disabled for vhost " + x.vhost())
+}
