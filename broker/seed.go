@@ -70,12 +70,12 @@ func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 		return c.AdminUser, err
 	}
 	u, permission := c.firstUser()
-	s := metadata.Seed{Permission: permission, KeepGuest: keepGuest, KeepRoot: c.LoadDefinitions != ""}
+	s := metadata.SeedConfig{Permission: permission, KeepGuest: keepGuest, KeepRoot: c.LoadDefinitions != ""}
 	if c.AdminUser != "" || !c.Seed.NoGuest {
 		u.PasswordHash = metadata.HashPassword(cmp.Or(c.AdminPassword, c.Seed.GuestPassword, "guest"))
 		s.User = &u
 	}
-	if made, err := b.metadata.Plant(ctx, s); !made {
+	if made, err := b.metadata.Seed(ctx, s); !made {
 		return "", err
 	}
 	return u.Name, nil

@@ -9,19 +9,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Seed replaces the user and the vhost with which every cluster begins.
-type Seed struct {
+// SeedConfig replaces the user and the vhost with which every cluster begins.
+type SeedConfig struct {
 	User       *topology.User // nil for none
 	Permission topology.Permission
-	// KeepGuest leaves the removal of guest out, and KeepRoot the removal of the vhost "/".
+	// KeepGuest keeps the user guest, and KeepRoot keeps the vhost "/".
 	KeepGuest, KeepRoot bool
 }
 
-// Plant applies a seed, if the only user is the unchanged guest. The seed changes at least the salt of
+// Seed applies a seed, if the only user is the unchanged guest. The seed changes at least the salt of
 // guest's password, so no later start applies another seed. Several brokers of a new cluster may
-// call Plant at the same time, with the same seed.
+// call Seed at the same time, with the same seed.
 // REQUIRES: the local topology is up to date.
-func (m *Store) Plant(ctx context.Context, s Seed) (made bool, err error) {
+func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
 	var untouched, hasVhost bool
 	vhost := s.Permission.Vhost
 	m.View(func(t *topology.State) {
@@ -71,7 +71,7 @@ func (m *Store) AdmitRemoteGuest() {
 	m.View(func(t *topology.State) { exists, known = t.User(topology.Guest) != nil, t.GuestHasDefaultPassword() })
 	switch {
 	case known:
-		m.Logger.Warn("guest can log in from other hosts, with the well-known password: create another user, or set loopback_users.guest = true")
+		m.Logger.Warn("guest can log in from other hosts, with the well-known password: create another administrator, and delete guest")
 	case exists:
 		m.Logger.Warn("guest can log in from other hosts")
 	default:

@@ -10,10 +10,7 @@ import (
 )
 
 // builtIn lists the plugins that need no note, without the prefix rabbitmq_.
-var builtIn = []string{
-	"management", "management_agent", "web_dispatch", "prometheus", "consistent_hash_exchange",
-	"delayed_message_exchange", "message_deduplication",
-}
+var builtIn = []string{"management", "management_agent", "web_dispatch", "prometheus"}
 
 // readPlugins returns the enabled plugins, each as the key of a setting.
 func (in *installation) readPlugins() (plugins []Setting, _ error) {

@@ -40,7 +40,7 @@ func variablesOf(c *cli.Context) origins {
 
 func (o origins) add(flag, value, from string) {
 	o.flags[flag] = from
-	if filepath.IsAbs(value) && flag != "data" { // Errors about --data name the flag.
+	if filepath.IsAbs(value) && flag != "data" && flag != "default-vhost" { // Errors about --data name the flag, and a vhost is no file.
 		o.files[value] = from
 	}
 }
