@@ -233,6 +233,10 @@ packages-same: export CGO_ENABLED = 0
 packages-same: ## build packages twice, and compare their bytes
 	cd packaging && $(GO) vet . && $(GOTEST) -count=1 -v .
 
+.PHONY: image
+image: build ## play compose files and start scripts on the image that replaces RabbitMQ's (Debian, as root)
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/image -binary $(abspath $(BINARY))
+
 installed: ## install, use, update and remove the .deb here (Debian, as root)
 	$(GOTEST) -count=1 -v -timeout 5m ./internal/systemtest/installed -released $(LAST_RELEASE)
 

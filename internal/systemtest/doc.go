@@ -15,6 +15,7 @@
 //	upgrade      reading data that earlier releases wrote        make released
 //	install      the program and the SDK, as users get them
 //	installed    the .deb, from its installation to its purge    make installed
+//	image        compose files, on the drop-in image             make image
 //	recheck      the rules by which CI repeats a failed test
 //	wine         the build for Windows, under Wine               make windows
 //

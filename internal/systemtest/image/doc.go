@@ -1,0 +1,13 @@
+// Package image plays compose files, Dockerfiles and start scripts on the image that replaces
+// RabbitMQ's. The files in testdata are written for rabbitmq:3-management, and only that name is
+// replaced. Two more compose files come from docs/install.md.
+//
+// The tests need no container engine. They build the image as `make packages` does, and read its
+// file system, entry point, variables and health check from the result. A container is an overlay on
+// that file system, with its own processes, mounts, host name and network. A bridge connects the
+// containers of a compose file with the test, so the test is a client on another host. All of this
+// happens in private namespaces, which vanish with the test.
+//
+// This Go package has only tests, which `make image` runs as root. If the tests can't run, they are
+// skipped. With CI=true they fail instead.
+package image
