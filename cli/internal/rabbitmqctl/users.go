@@ -103,20 +103,26 @@ func authenticate(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	answer, err := x.api.As(args[0], password).Send(ctx, http.MethodGet, "whoami", nil, 0)
-	if err != nil {
+	switch right, err := x.checkPassword(ctx, args[0], password); {
+	case err != nil:
 		return err
-	}
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
-	if err != nil {
-		return err
-	}
-	// not_authorised means that the password is right, but the user lacks a tag for the API.
-	if kind, _ := api.ReasonOf(text, ""); answer.StatusCode != http.StatusOK && kind != "not_authorised" {
+	case !right:
 		return fail(exitBadData, "failed to authenticate user %q", args[0])
 	}
 	return x.message("Success")
+}
+
+// checkPassword reports whether the broker accepts a user's password.
+func (x *ctl) checkPassword(ctx context.Context, user, password string) (bool, error) {
+	answer, err := x.api.As(user, password).Send(ctx, http.MethodGet, "whoami", nil, 0)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = answer.Body.Close() }()
+	text, err := io.ReadAll(answer.Body)
+	// not_authorised means that the password is right, but the user lacks a tag for the API.
+	kind, _ := api.ReasonOf(text, "")
+	return answer.StatusCode == http.StatusOK || kind == "not_authorised", err
 }
 
 func setTags(ctx context.Context, x *ctl, args []string) error {

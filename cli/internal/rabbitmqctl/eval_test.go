@@ -1,0 +1,44 @@
+package rabbitmqctl
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+func TestEvalAnswersTheExpressionsOfProvisioningTools(t *testing.T) {
+	_, address := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", address)
+	clitest.Run(t, "", "rabbitmqctl", "add_user", "app", `a "b" $\`).Want(t, 0)
+	const (
+		accepted = `{ok,{user,<<"app">>,[],[{rabbit_auth_backend_internal,none}]}}`
+		refused  = `{refused,<<"app">>,"user '~s' - invalid credentials",[<<"app">>]}`
+	)
+	for _, c := range []struct{ expression, want string }{
+		{`rabbit_access_control:check_user_pass_login(list_to_binary("app"), list_to_binary("a \"b\" $\\")).`, accepted},
+		{`rabbit_access_control:check_user_pass_login(list_to_binary("app"), list_to_binary("a\"b\"$\\")).`, refused},
+		{`rabbit_auth_backend_internal:check_user_login(<<"app">>, [{password, <<"">>}]).`, refused},
+		{"node().", "b1"},
+		{"rabbit_misc:version().", `"` + httpapi.FollowedRabbitMQ + `"`},
+		{"rabbit_mnesia:is_clustered().", "false"},
+		{"lists:keymember(rabbit, 1, application:which_applications()).", "true"},
+	} {
+		clitest.Run(t, "", "rabbitmqctl", "eval", c.expression).Want(t, 0).WantOut(t, c.want+"\n")
+	}
+	clitest.Run(t, "rabbit:is_running().\r\n", "rabbitmqctl", "eval").Want(t, 0).WantOut(t, "true\n")
+}
+
+func TestEvalRefusesOtherExpressionsInOneLine(t *testing.T) {
+	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, nil))
+	for _, expression := range []string{
+		"", "node(), halt().", "rabbit_access_control:check_user_pass_login($,$).",
+		`rabbit_auth_backend_internal:change_password(<<"app">>, <<"secret">>).`,
+	} {
+		r := clitest.Run(t, "", "rabbitmqctl", "eval", expression).Want(t, exitUnavailable, "runs no Erlang")
+		if strings.Count(r.Stderr, "\n") != 1 || strings.Contains(r.Stderr, "secret") {
+			t.Errorf("eval %q printed %q, want one line without the password", expression, r.Stderr)
+		}
+	}
+}
