@@ -73,6 +73,8 @@ var installations = map[string]struct {
 		files{conf: "default_user = a\nlisteners.tcp.x = 10.0.0.1:1", shell: "DEFAULT_USER=b", "RABBITMQ_DEFAULT_USER": "c", "RABBITMQ_DEFAULT_VHOST": "v", "RABBITMQ_NODE_PORT": "2"},
 		[]string{"--admin-user=c", "--admin-password=guest", "--default-vhost=v", "--amqp=10.0.0.1:2"},
 	},
+	"tags":             {files{conf: "default_user = a\ndefault_user_tags.management = true"}, []string{"--default-tags=management\n"}},
+	"guest's tags":     {files{conf: "default_user_tags.administrator = false"}, []string{"risky rabbitmq.conf line 1", "!--default-tags"}},
 	"guest's password": {files{"RABBITMQ_DEFAULT_PASS": "p"}, []string{"--guest-password=p", "!--admin"}},
 	"flags win":        {files{conf: "default_user = a\ndefault_pass = b\nheartbeat = 5", "--admin-user": "root", "--heartbeat": "9s"}, []string{"!--admin-password=", "!--heartbeat=", "--heartbeat takes precedence"}},
 	"given listener":   {files{conf: "ssl_options.cacertfile = /ca\nssl_options.verify = verify_peer", "--amqps": ":1"}, []string{"--tls-client-ca=/ca"}},

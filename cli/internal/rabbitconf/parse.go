@@ -46,6 +46,7 @@ var (
 
 	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
 	firstWord   = regexp.MustCompile(`^[^\s:]*`)
+	assignments = regexp.MustCompile(`^\s*[#\w]`) // the start of a text that can't be Erlang terms
 	validKey    = regexp.MustCompile(`^[!-~]+$`)
 	// quotedValue matches a value in single quotes, which may span lines. Double quotes are ordinary
 	// characters.
@@ -60,7 +61,7 @@ var (
 // file, Parse returns that line as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
 	p, dir := &parser{}, filepath.Dir(path)
-	if filepath.Ext(path) == ".config" {
+	if filepath.Ext(path) == ".config" && !assignments.MatchString(text) {
 		p.parseTerms("", text)
 		return p.settings, nil
 	}

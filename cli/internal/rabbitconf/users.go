@@ -45,10 +45,11 @@ func (t *translator) addUser() {
 			}
 		}
 	}
-	if _, given := t.values["default_user_tags.administrator"]; !given {
-		tags = append(tags, "administrator")
-	}
-	if !slices.Equal(tags, []string{"administrator"}) {
+	switch { // As in RabbitMQ, the listed tags replace the default tag.
+	case tagged.Key == "", slices.Equal(tags, []string{"administrator"}):
+	case cmp.Or(user.Value, "guest") == "guest" && !slices.Contains(tags, "administrator"):
+		t.leaveRisky(tagged, t.given["admin-user"] == "", "guest stays an administrator: choose another name in default_user")
+	default:
 		t.set("default-tags", cmp.Or(strings.Join(tags, ","), "-"), tagged, "")
 	}
 	t.addLogin(user, password)
