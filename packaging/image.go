@@ -164,6 +164,8 @@ func (r *release) plainContent(p program) ([]layerEntry, v1.Config, error) {
 		{"var/lib/mirrormq/", 0o750, user, nil}, // A new volume inherits this owner and mode.
 		link("usr/lib/mirrormq/bin/rabbitmqctl", "/usr/bin/mirrormq"),
 		link("usr/lib/mirrormq/bin/rabbitmq-diagnostics", "/usr/bin/mirrormq"),
+		link("usr/lib/mirrormq/bin/rabbitmq-queues", "/usr/bin/mirrormq"),
+		link("usr/lib/mirrormq/bin/rabbitmq-plugins", "/usr/bin/mirrormq"),
 	}, plainConfig(), nil
 }
 

@@ -12,6 +12,14 @@ import (
 // builtIn lists the plugins that need no note, without the prefix rabbitmq_.
 var builtIn = []string{"management", "management_agent", "web_dispatch", "prometheus"}
 
+// BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.
+func BuiltInPlugins() (names []string) {
+	for _, name := range slices.Sorted(slices.Values(builtIn)) {
+		names = append(names, "rabbitmq_"+name)
+	}
+	return names
+}
+
 // readPlugins returns the enabled plugins, each as the key of a setting.
 func (in *installation) readPlugins() (plugins []Setting, _ error) {
 	if list := in.variable("ENABLED_PLUGINS"); list.Value != "" {
@@ -20,7 +28,12 @@ func (in *installation) readPlugins() (plugins []Setting, _ error) {
 		}
 		return plugins, nil
 	}
-	path := in.path("ENABLED_PLUGINS_FILE", "enabled_plugins")
+	return ReadPlugins(in.path("ENABLED_PLUGINS_FILE", "enabled_plugins"))
+}
+
+// ReadPlugins returns the plugins of a file enabled_plugins, each as the key of a setting. A missing
+// file has none.
+func ReadPlugins(path string) (plugins []Setting, _ error) {
 	text, err := readFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

@@ -3,24 +3,17 @@ package rabbitmqctl
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 )
 
 
-// builtInPlugins lists the plugins whose work the broker does, in alphabetical order.
-var builtInPlugins = []string{
-	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_management", "rabbitmq_management_agent",
-	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_web_dispatch",
-}
+
+var builtInPlugins = rabbitconf.BuiltInPlugins()
 
 // pluginPorts holds the protocols of the plugins that open a port. The other built-in plugins work
 // whether or not they are enabled.
@@ -81,11 +74,14 @@ func (x *ctl) plugins(ctx context.Context) (*pluginSet, error) {
 		p.enabled = p.working
 		return p, nil
 	}
-	names, err := readPlugins(p.path)
+	listed, err := rabbitconf.ReadPlugins(p.path)
 	if err != nil {
 		return nil, fail(exitBadData, "Could not read enabled plugins file: %v", err)
 	}
-	p.enabled = sortedSet(names)
+	for _, plugin := range listed {
+		p.enabled = append(p.enabled, plugin.Key)
+	}
+	p.enabled = sortedSet(p.enabled)
 	return p, nil
 }
 
@@ -128,25 +124,4 @@ func (p *pluginSet) save(names []string) error {
 		return fail(exitBadData, "Could not update enabled plugins file: %v", err)
 	}
 	return nil
-}
-
-var (
-	erlangComment = regexp.MustCompile(`%.*`)
-	erlangList    = regexp.MustCompile(`^\s*(?:\[([\w\s,']*)\]\s*\.\s*)?$`)
-	erlangAtom    = regexp.MustCompile(`\w+`)
-)
-
-// readPlugins returns the names in a file enabled_plugins. A missing file has none.
-func readPlugins(path string) ([]string, error) {
-	text, err := savedtext.ReadFile(path, 1<<20)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	list := erlangList.FindSubmatch(erlangComment.ReplaceAll(text, nil))
-	if list == nil {
-		return nil, fmt.Errorf("%s: write the plugins like this: [rabbitmq_management,rabbitmq_prometheus].", path)
-	}
-	return erlangAtom.FindAllString(string(list[1]), -1), nil
 }
