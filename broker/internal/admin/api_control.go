@@ -14,7 +14,7 @@ type Control interface {
 	Clients() httpapi.Clients
 	// Adjust changes the running broker. Stop makes it stop cleanly, and returns at once. Both return
 	// ErrRefused if the broker can't do that.
-	Adjust(httpapi.Settings) error
+	Adjust(context.Context, httpapi.Settings) error
 	Stop() error
 	// PurgeQueue and DeleteQueue check no permissions. They serve the local operator, who has no user
 	// for an AMQP login. DeleteQueue returns ErrInvalid if a condition does not hold.
@@ -45,8 +45,8 @@ func (s *Server) putSettings(w http.ResponseWriter, r *http.Request, _ []string)
 		badRequest(w, problem)
 		return
 	}
-	s.change(w, r, "broker settings changed over http", string(marshal(to)), func(*http.Request) (bool, error) {
-		return false, s.config.Control.Adjust(to)
+	s.change(w, r, "broker settings changed over http", string(marshal(to)), func(r *http.Request) (bool, error) {
+		return false, s.config.Control.Adjust(r.Context(), to)
 	})
 }
 

@@ -48,8 +48,8 @@ type Monitor struct {
 	Config
 	memory, disk               atomic.Bool
 	usedMemory, freeDisk       atomic.Int64
-	memoryLimit, diskFreeLimit atomic.Int64  // the limits in force; Config has the initial ones
-	limitChanged               chan struct{} // wakes Watch
+	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
+	checks                     chan chan struct{} // Watch closes each element after a check
 	// Only the goroutine that runs Watch uses the fields below.
 	freedAt time.Time
 	garbage garbageCheck
@@ -57,23 +57,31 @@ type Monitor struct {
 
 // New returns a monitor. It measures nothing until Watch is called.
 func New(c Config) *Monitor {
-	m := &Monitor{Config: c, limitChanged: make(chan struct{}, 1)}
+	m := &Monitor{Config: c, checks: make(chan chan struct{})}
 	m.memoryLimit.Store(c.MemoryLimit)
 	m.diskFreeLimit.Store(c.DiskFreeLimit)
 	return m
 }
 
-// SetMemoryLimit changes the maximum memory use, in bytes. Watch applies it at once.
-func (m *Monitor) SetMemoryLimit(bytes int64) { m.setLimit(&m.memoryLimit, bytes) }
+// SetMemoryLimit changes the maximum memory use, in bytes.
+func (m *Monitor) SetMemoryLimit(bytes int64) { m.memoryLimit.Store(bytes) }
 
-// SetDiskFreeLimit changes the minimum free disk space, in bytes. Watch applies it at once.
-func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.setLimit(&m.diskFreeLimit, bytes) }
+// SetDiskFreeLimit changes the minimum free disk space, in bytes.
+func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.diskFreeLimit.Store(bytes) }
 
-func (m *Monitor) setLimit(limit *atomic.Int64, bytes int64) {
-	limit.Store(bytes)
+// CheckNow makes Watch check at once, and waits until the alarms reflect the current limits.
+func (m *Monitor) CheckNow(ctx context.Context) error {
+	done := make(chan struct{})
 	select {
-	case m.limitChanged <- struct{}{}:
-	default:
+	case m.checks <- done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
@@ -118,17 +126,22 @@ func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) i
 func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()
-	for {
-		memory, disk := m.usedMemory.Load(), m.freeDisk.Load()
+	update := func() {
 		if m.check() {
 			m.logChange()
 			changed(m.Reason())
 		}
+	}
+	for {
+		memory, disk := m.usedMemory.Load(), m.freeDisk.Load()
+		update()
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-m.limitChanged:
+		case done := <-m.checks:
+			update()
+			close(done)
 		}
 		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.freeDisk.Load()) && m.hasRoom() {
 			tick.Next(idleInterval)

@@ -112,11 +112,13 @@ func (s *Set) Attr(kind Kind) slog.Attr {
 	return slog.String(string(kind), "-")
 }
 
-// Describe lists the listeners for the HTTP API, with RabbitMQ's protocol names.
+// Describe lists the listeners that are not suspended, for the HTTP API, with RabbitMQ's protocol names.
 func (s *Set) Describe(broker string) (all []httpapi.Listener) {
 	protocols := map[Kind]string{AMQP: "amqp", AMQPS: "amqp/ssl", HTTP: "http", HTTPS: "https", Prometheus: "http/prometheus"}
 	for kind, l := range s.bound.All() {
-		all = append(all, httpapi.NewListener(broker, protocols[kind], l.Addr()))
+		if socket := s.amqp.Get(kind); socket == nil || !socket.isSuspended() {
+			all = append(all, httpapi.NewListener(broker, protocols[kind], l.Addr()))
+		}
 	}
 	return all
 }

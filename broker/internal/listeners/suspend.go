@@ -59,6 +59,12 @@ func (l *suspendable) Close() error {
 	return l.suspend()
 }
 
+func (l *suspendable) isSuspended() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.socket == nil && !l.mu.closed
+}
+
 func (l *suspendable) suspend() error {
 	l.mu.Lock()
 	socket := l.mu.socket

@@ -20,7 +20,7 @@ func (s *Source) Clients() httpapi.Clients {
 	return cmp.Or(s.clients.state, httpapi.ClientsServed)
 }
 
-func (s *Source) Adjust(to httpapi.Settings) error {
+func (s *Source) Adjust(ctx context.Context, to httpapi.Settings) error {
 	if to.LogLevel != nil && s.SetLogLevel == nil {
 		return fmt.Errorf("%w: the program that embeds this broker owns its log", httpapi.ErrRefused)
 	}
@@ -38,7 +38,7 @@ func (s *Source) Adjust(to httpapi.Settings) error {
 	if to.LogLevel != nil {
 		s.SetLogLevel(*to.LogLevel)
 	}
-	return nil
+	return s.Alarms.CheckNow(ctx)
 }
 
 // bytesOf returns at least 1, because a memory limit of 0 would mean no limit. Scripts set 0 to
