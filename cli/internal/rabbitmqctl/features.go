@@ -19,6 +19,10 @@ var featureFlags = strings.Fields(`classic_mirrored_queue_version classic_queue_
 	drop_unroutable_metric empty_basic_get_metric feature_flags_v2 implicit_default_bindings listener_records_in_ets
 	maintenance_mode_status message_containers quorum_queue tracking_records_in_ets user_limits virtual_host_metadata`)
 
+func describeFlag(name string) object {
+	return object{"name": name, "state": "enabled", "stability": "stable", "provided_by": "rabbit"}
+}
+
 func listFeatureFlags(ctx context.Context, x *ctl, args []string) error {
 	columns, err := chosen(parseColumns("name state stability provided_by desc doc_url"), args, "name state")
 	if err != nil {
@@ -30,7 +34,7 @@ func listFeatureFlags(ctx context.Context, x *ctl, args []string) error {
 	}
 	var items []gjson.Result
 	for _, name := range featureFlags {
-		items = append(items, itemOf(object{"name": name, "state": "enabled", "stability": "stable", "provided_by": "rabbit"}))
+		items = append(items, itemOf(describeFlag(name)))
 	}
 	return x.write(items, columns)
 }

@@ -115,7 +115,7 @@ func checkProtocolListener(ctx context.Context, x *ctl, args []string) error {
 	}
 	if slices.Sort(protocols); !slices.Contains(protocols, wanted) {
 		text := fmt.Sprintf("No listener for protocol %s is active on node %s. Found listeners for the following protocols: %s", wanted, x.broker, strings.Join(protocols, ", "))
-		return x.checkFailed(text, object{"missing": wanted, "protocols": protocols, "listeners": listeners})
+		return x.checkFailed("Error:\n"+text, object{"missing": wanted, "protocols": protocols, "listeners": listeners})
 	}
 	return x.answer(fmt.Sprintf("A listener for protocol %s is running on node %s.", wanted, x.broker), object{"result": "ok", "node": x.broker, "protocol": wanted})
 }

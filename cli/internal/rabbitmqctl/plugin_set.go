@@ -11,8 +11,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 )
 
-
-
 var builtInPlugins = rabbitconf.BuiltInPlugins()
 
 // pluginPorts holds the protocols of the plugins that open a port. The other built-in plugins work

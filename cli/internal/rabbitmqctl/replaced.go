@@ -20,6 +20,7 @@ var replacements = []struct{ commands, instead string }{
 	{"grow", "a new broker gets its share of copies on its own; for more copies, run mirrormq set copies N"},
 	{"shrink", "run mirrormq drain BROKER"},
 	{"reclaim_quorum_memory", "run rabbitmqctl force_gc"},
+	{"stream_status", "a queue is never a stream: run rabbitmq-queues quorum_status"},
 	{"trace_on", "bind a queue to the exchange, and read it with mirrormq consume"},
 	{"rotate_logs log_location log_tail log_tail_stream consume_event_stream", "the broker logs to standard error: use journalctl -u mirrormq, or the container's log"},
 	{

@@ -200,15 +200,20 @@ func clusterStatus(ctx context.Context, x *ctl, _ []string) error {
 		state[n.Name] = "not under maintenance"
 		maintenance = append(maintenance, "Node: "+n.Name+", status: not under maintenance")
 	}
+	var flags []object
+	var flagLines []string
+	for _, name := range featureFlags {
+		flags, flagLines = append(flags, describeFlag(name)), append(flagLines, "Flag: "+name+", state: enabled")
+	}
 	if x.wantsJSON() {
-		return x.answer("", map[string]any{
-			"alarms": alarms, "cluster_name": o.ClusterName, "disk_nodes": all, "feature_flags": []string{}, "listeners": listeners,
+		return x.answer("", object{
+			"alarms": alarms, "cluster_name": o.ClusterName, "disk_nodes": all, "feature_flags": flags, "listeners": listeners,
 			"maintenance_status": state, "partitions": map[string]any{}, "ram_nodes": []string{}, "running_nodes": running, "versions": described,
 		})
 	}
 	x.writeSections([]section{
 		{"Basics", []string{"Cluster name: " + o.ClusterName}}, {"Disk Nodes", all}, {"Running Nodes", running}, {"Versions", versions},
-		{"Maintenance status", maintenance}, {"Alarms", alarmTexts(alarms)}, {"Network Partitions", nil}, {"Listeners", ports}, {"Feature flags", nil},
+		{"Maintenance status", maintenance}, {"Alarms", alarmTexts(alarms)}, {"Network Partitions", nil}, {"Listeners", ports}, {"Feature flags", flagLines},
 	})
 	return nil
 }

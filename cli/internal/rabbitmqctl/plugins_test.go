@@ -1,0 +1,58 @@
+package rabbitmqctl
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+)
+
+func TestPluginsAreEditedWithoutABroker(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("MIRRORMQ_DATA", dir)
+	t.Setenv("MIRRORMQ_RABBITMQ_CONFIG", dir)
+	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", "")
+	path := filepath.Join(dir, "enabled_plugins")
+	const both = "[rabbitmq_management,rabbitmq_prometheus].\n"
+	for _, c := range []struct {
+		before, line  string
+		code          int
+		stderr, after string
+	}{
+		{"\ufeff% mine\r\n[ rabbitmq_prometheus ].\r\n", "enable --offline rabbitmq_management", 0, "", both},
+		{both, "disable rabbitmq_prometheus", 0, "", "[rabbitmq_management].\n"},
+		{both, "disable rabbitmq_web_dispatch", 0, "", "[].\n"},
+		{both, "disable --all", 0, "", "[].\n"},
+		{"[].", "set rabbitmq_prometheus rabbitmq_management", 0, "", both},
+		{"[].", "enable rabbitmq_mqtt", 0, "does not have rabbitmq_mqtt", "[rabbitmq_mqtt].\n"},
+		{"[rabbitmq_mqtt].", "is_enabled --offline rabbitmq_mqtt", exitUnavailable, "not enabled", "[rabbitmq_mqtt]."},
+		{both, "is_enabled --offline rabbitmq_web_dispatch", 0, "", both},
+		{"[].", "enable --online rabbitmq_management", exitUnavailable, "no broker", "[]."},
+		{"[].", "enable a]b", exitFailed, "not found", "[]."},
+		{"[broken", "enable rabbitmq_management", exitBadData, path, "[broken"},
+	} {
+		if err := os.WriteFile(path, []byte(c.before), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		run(t, "rabbitmq-plugins "+c.line).Want(t, c.code, c.stderr)
+		if text, err := os.ReadFile(path); string(text) != c.after {
+			t.Errorf("%s: the file has %q (%v), want %q", c.line, text, err, c.after)
+		}
+	}
+}
+
+func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
+	_, url := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", url)
+	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
+	run(t, "rabbitmq-plugins enable rabbitmq_shovel").Want(t, exitUnavailable, "does not have rabbitmq_shovel")
+	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {
+		t.Errorf("enable printed %+v, want it to ask for a restart", r)
+	}
+	run(t, "rabbitmq-plugins -q list -E -m").WantOut(t, "rabbitmq_management\nrabbitmq_prometheus\n")
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_management").Want(t, exit.OK)
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_prometheus").Want(t, exitUnavailable) // Its port is not open yet.
+}

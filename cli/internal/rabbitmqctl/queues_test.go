@@ -1,0 +1,71 @@
+package rabbitmqctl
+
+import (
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+)
+
+func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
+	s := serveLocally(t)
+	defer s.End(t)
+	clitest.Run(t, "a\nb\n", "publish", "--declare", "q", "--url", s.AMQP).Want(t, exit.OK)
+	if r := run(t, "rabbitmq-queues peek q 2 --formatter json"); !strings.Contains(r.Stdout, `bytes)":"b"`) {
+		t.Errorf("peek printed %+v, want the second message", r)
+	}
+	run(t, "rabbitmq-queues peek q 3").Want(t, exitUnavailable, "does not have a message")
+	run(t, "rabbitmqctl delete_queue q --if-empty").Want(t, exitUsage, "Queue is not empty")
+	run(t, "rabbitmqctl purge_queue q --if-empty").Want(t, exitUsage, "Invalid options") // The option belongs to another command.
+	run(t, "rabbitmqctl -s list_queues").WantOut(t, "q\t2\n")
+	run(t, "rabbitmqctl purge_queue q").Want(t, exit.OK)
+	run(t, "rabbitmqctl -s list_queues").WantOut(t, "q\t0\n")
+	run(t, "rabbitmqctl -s list_bindings").WantOut(t, "\texchange\tq\tqueue\tq\t[]\n")
+
+	c, ch := dial(t, s.AMQP)
+	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	if _, err := ch.Consume("q", "tag", false, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	other, _ := dial(t, s.AMQP)
+	run(t, "rabbitmqctl delete_queue q -u").Want(t, exitUsage, "Queue is in use")
+	channel := strings.TrimSpace(run(t, "rabbitmqctl -s list_consumers channel_pid").Stdout)
+	_, rest, _ := strings.Cut(run(t, "rabbitmqctl -s list_channels pid connection").Stdout, channel+"\t")
+	pid, _, _ := strings.Cut(rest, "\n")
+	run(t, "rabbitmqctl close_connection "+pid+" maintenance").Want(t, exit.OK)
+	if e := receive(t, closed); e == nil || !strings.Contains(e.Reason, "maintenance") {
+		t.Errorf("the consumer's connection ended with %v, want the given reason", e)
+	}
+	if _, err := other.Channel(); err != nil {
+		t.Errorf("want the other connection to stay open: %v", err)
+	}
+	run(t, "rabbitmqctl -q delete_queue q").WantOut(t, "Queue was successfully deleted with 0 ready messages\n")
+	run(t, "rabbitmqctl delete_queue q").Want(t, exitUsage, "Queue not found")
+
+	run(t, `rabbitmqctl set_user_limits guest {"max-channels":1,"nosuch":1}`).Want(t, exitUnavailable, "nosuch")
+	run(t, "rabbitmqctl -q list_user_limits").WantOut(t, "{}\n")
+	run(t, "rabbitmqctl set_vhost_tags / a b").Want(t, exit.OK)
+	run(t, "rabbitmqctl update_vhost_metadata / -d mine").Want(t, exit.OK)
+	run(t, "rabbitmqctl -s list_vhosts description tags").WantOut(t, "mine\t[a, b]\n")
+	run(t, "rabbitmqctl enable_vhost_protection_from_deletion /").Want(t, exit.OK)
+	run(t, "rabbitmqctl delete_vhost /").Want(t, exitFailed)
+	run(t, "rabbitmqctl set_permissions_globally guest a b c").Want(t, exit.OK)
+	run(t, "rabbitmqctl -s list_permissions").WantOut(t, "guest\ta\tb\tc\n")
+	r := run(t, `rabbitmqctl set_parameter shovel s {"src-uri":"amqp://u:secret@127.0.0.1"}`).Want(t, exit.OK, "no messages will move")
+	if strings.Contains(r.Stdout, "secret") {
+		t.Errorf("set_parameter printed %q, want no password", r.Stdout)
+	}
+}
+
+func TestAReplacedCommandFailsWithOneLine(t *testing.T) {
+	for _, r := range replacements {
+		for name := range strings.FieldsSeq(r.commands) {
+			if said := run(t, "rabbitmqctl -q "+name+" --any argument").Want(t, exitUnavailable, r.instead).Stderr; strings.Count(said, "\n") != 1 {
+				t.Errorf("%s printed %q, want one line", name, said)
+			}
+		}
+	}
+}
