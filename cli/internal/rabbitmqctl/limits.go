@@ -41,8 +41,11 @@ func listVhostLimits(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if len(items) == 0 {
+	if len(items) == 0 && x.has("formatter") {
 		return x.write(nil, nil)
+	}
+	if len(items) == 0 {
+		return x.value("") // RabbitMQ prints an empty line, and Ansible fails without it.
 	}
 	return x.value(items[0].Get("value").Raw)
 }
