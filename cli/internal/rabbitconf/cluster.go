@@ -19,9 +19,20 @@ const (
 // maxName is the maximum length of a broker's name.
 const maxName = 64
 
+// peerDiscovery refuses a backend other than the list of nodes. Each broker would start alone and look
+// healthy, while clients behind one address see different queues. A file alone starts no broker, so it
+// gets a warning.
 func peerDiscovery(t *translator, s Setting) {
-	if !strings.HasSuffix(s.Value, "classic_config") && t.firstGiven("cluster", "join") == "" {
-		t.warn(s, "brokers don't discover one another: list them in cluster_formation.classic_config.nodes, --cluster or --join")
+	const why = "brokers don't discover one another, so each would run alone: " +
+		"list them in cluster_formation.classic_config.nodes, MIRRORMQ_CLUSTER or MIRRORMQ_JOIN; for a single broker, remove this setting"
+	switch {
+	case strings.HasSuffix(s.Value, "classic_config"):
+	case t.clustered():
+		t.leave(s, "the brokers are listed, so they need no discovery")
+	case t.installation == nil:
+		t.warn(s, why)
+	default:
+		t.refuse(s, why)
 	}
 }
 

@@ -45,8 +45,9 @@ func describe(t *testing.T, installation files) string {
 const (
 	conf, terms, shell, arguments = "rabbitmq.conf", "advanced.config", "rabbitmq-env.conf", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
 
-	nodes    = "cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b\n"
-	oldStyle = `% A comment
+	nodes     = "cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b\n"
+	discovery = "cluster_formation.peer_discovery_backend = rabbit_peer_discovery_k8s"
+	oldStyle  = `% A comment
 [{rabbit, [{tcp_listeners, []}, {ssl_listeners, [{"10.0.0.1", 5671}]}, {loopback_users, []},
    {ssl_options, [{certfile, "/c.pem"}, {keyfile, "/k.pem"}, {cacertfile, "/ca.pem"}, {verify, verify_peer}]},
    {default_user, <<"app">>}, {default_pass, <<"a%b\"c">>}, {default_permissions, [<<"">>, <<"w">>, <<"r">>]},
@@ -59,15 +60,18 @@ var installations = map[string]struct {
 	files files
 	want  []string
 }{
-	"nothing":        {files{}, []string{"--amqp=0.0.0.0:5672", "--http=127.0.0.1:15672", "--prometheus=-", "--name=rabbit@", "!guest", "!harmless"}},
-	"plugins":        {files{"enabled_plugins": "\ufeff[rabbitmq_shovel_management,\r\n rabbitmq_prometheus].\r\n"}, []string{"--http=0.0.0.0:15672", "--prometheus=0.0.0.0:15692", "notable enabled_plugins line 1, rabbitmq_shovel_management"}},
-	"plugins file":   {files{"p": "[rabbitmq_management].", "RABBITMQ_ENABLED_PLUGINS_FILE": "p"}, []string{"--http=0.0.0.0:15672"}},
-	"broken plugins": {files{"enabled_plugins": "rabbitmq_management"}, []string{"error enabled_plugins: line 1: want a list"}},
-	"no management":  {files{conf: "management.tcp.port = 8080\nmanagement.ssl.port = 8443"}, []string{"--http=127.0.0.1:8080", "!--https"}},
-	"conf.d wins":    {files{conf: "loopback_users.guest = true", "conf.d/10.conf": "loopback_users.guest = false\nlog.console = true"}, []string{"--remote-guest=true", "!harmless"}},
-	"other files":    {files{"my.conf": "heartbeat = 5", "d/a.conf": "channel_max = 9", "RABBITMQ_CONFIG_FILE": "my", "RABBITMQ_CONFIG_FILES": "d"}, []string{"--heartbeat=5s", "--channel-max=9"}},
-	"missing file":   {files{"RABBITMQ_CONFIG_FILE": "my"}, []string{"notable RABBITMQ_CONFIG_FILE: there is no file"}},
-	"secret in typo": {files{conf: "default_pass hunter2"}, []string{"error rabbitmq.conf line 1", "!hunter2"}},
+	"nothing":          {files{}, []string{"--amqp=0.0.0.0:5672", "--http=127.0.0.1:15672", "--prometheus=-", "--name=rabbit@", "!guest", "!harmless"}},
+	"plugins":          {files{"enabled_plugins": "\ufeff[rabbitmq_shovel_management,\r\n rabbitmq_prometheus].\r\n"}, []string{"--http=0.0.0.0:15672", "--prometheus=0.0.0.0:15692", "notable enabled_plugins line 1, rabbitmq_shovel_management"}},
+	"plugins file":     {files{"p": "[rabbitmq_management].", "RABBITMQ_ENABLED_PLUGINS_FILE": "p"}, []string{"--http=0.0.0.0:15672"}},
+	"broken plugins":   {files{"enabled_plugins": "rabbitmq_management"}, []string{"error enabled_plugins: line 1: want a list"}},
+	"no management":    {files{conf: "management.tcp.port = 8080\nmanagement.ssl.port = 8443"}, []string{"--http=127.0.0.1:8080", "!--https"}},
+	"https, no port":   {files{conf: "management.ssl.certfile = /c", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15671", "--http=127.0.0.1:15672", "--tls-cert=/c"}},
+	"older https":      {files{conf: "management.listener.ssl = true", "enabled_plugins": "[rabbitmq_management]."}, []string{"--https=0.0.0.0:15672", "--http=-"}},
+	"metrics over TLS": {files{conf: "prometheus.ssl.certfile = /c"}, []string{"risky rabbitmq.conf line 1"}},
+	"conf.d wins":      {files{conf: "loopback_users.guest = true", "conf.d/10.conf": "loopback_users.guest = false\nlog.console = true"}, []string{"--remote-guest=true", "!harmless"}},
+	"other files":      {files{"my.conf": "heartbeat = 5", "d/a.conf": "channel_max = 9", "RABBITMQ_CONFIG_FILE": "my", "RABBITMQ_CONFIG_FILES": "d"}, []string{"--heartbeat=5s", "--channel-max=9"}},
+	"missing file":     {files{"RABBITMQ_CONFIG_FILE": "my"}, []string{"notable RABBITMQ_CONFIG_FILE: there is no file"}},
+	"secret in typo":   {files{conf: "default_pass hunter2"}, []string{"error rabbitmq.conf line 1", "!hunter2"}},
 
 	"variables win": {
 		files{conf: "default_user = a\nlisteners.tcp.x = 10.0.0.1:1", shell: "DEFAULT_USER=b", "RABBITMQ_DEFAULT_USER": "c", "RABBITMQ_DEFAULT_VHOST": "v", "RABBITMQ_NODE_PORT": "2"},
@@ -76,6 +80,8 @@ var installations = map[string]struct {
 	"tags":             {files{conf: "default_user = a\ndefault_user_tags.management = true"}, []string{"--default-tags=management\n"}},
 	"guest's tags":     {files{conf: "default_user_tags.administrator = false"}, []string{"risky rabbitmq.conf line 1", "!--default-tags"}},
 	"guest's password": {files{"RABBITMQ_DEFAULT_PASS": "p"}, []string{"--guest-password=p", "!--admin"}},
+	"flag that is off": {files{"RABBITMQ_DEFAULT_PASS": "p", "--no-guest": "false"}, []string{"--guest-password=p"}},
+	"no definitions":   {files{terms: "[{rabbit, [{load_definitions, none}]}]."}, []string{"!definitions", "!--no-guest"}},
 	"flags win":        {files{conf: "default_user = a\ndefault_pass = b\nheartbeat = 5", "--admin-user": "root", "--heartbeat": "9s"}, []string{"!--admin-password=", "!--heartbeat=", "--heartbeat takes precedence"}},
 	"given listener":   {files{conf: "ssl_options.cacertfile = /ca\nssl_options.verify = verify_peer", "--amqps": ":1"}, []string{"--tls-client-ca=/ca"}},
 	"deprecated":       {files{"RABBITMQ_DEFAULT_PASS_FILE": "/p", "RABBITMQ_SSL_VERIFY": "x"}, []string{"error", "default_pass = $(<PATH)", "ssl_options.verify = VALUE"}},
@@ -90,10 +96,11 @@ var installations = map[string]struct {
 		"--amqp=-", "--amqps=10.0.0.1:5671", "--remote-guest=true", "--tls-cert=/c.pem", "--tls-client-ca=/ca.pem", `--admin-password=a%b"c`, "--default-configure=^$",
 		"--default-read=r", "--default-tags=monitoring\n", "--memory-high-watermark=1GiB", "--disk-free-limit=1000", "--http=10.0.0.1:8080", "!risky",
 	}},
-	"terms win":        {files{conf: "loopback_users = none", terms: `[{rabbit, [{loopback_users, [<<"guest">>]}]}].`}, []string{"!--remote-guest", "!risky"}},
-	"backend in terms": {files{terms: "[{rabbit,\n [{auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}]}]}]."}, []string{"risky advanced.config line 2, auth_backends.1.1"}},
-	"risky and broken": {files{terms: "[{rabbit,\n [{ssl_options, [{verify_fun, fun m:f/3}]}]}]."}, []string{"risky advanced.config: these Erlang terms can't be read: line 2"}},
-	"only broken":      {files{terms: "% ssl\n[{rabbit, [{heartbeat 5}]}]."}, []string{"notable advanced.config", "!risky"}},
+	"terms win":          {files{conf: "loopback_users = none", terms: `[{rabbit, [{loopback_users, [<<"guest">>]}]}].`}, []string{"!--remote-guest", "!risky"}},
+	"backend in terms":   {files{terms: "[{rabbit,\n [{auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}]}]}]."}, []string{"risky advanced.config line 2, auth_backends.1.1"}},
+	"risky and broken":   {files{terms: "[{rabbit,\n [{ssl_options, [{verify_fun, fun m:f/3}]}]}]."}, []string{"risky advanced.config: these Erlang terms can't be read: line 2"}},
+	"broken definitions": {files{terms: `[{rabbit, [{load_definitions "/d"}]}].`}, []string{"risky advanced.config"}},
+	"only broken":        {files{terms: "% ssl\n[{rabbit, [{heartbeat 5}]}]."}, []string{"notable advanced.config", "!risky"}},
 	"arguments": {
 		files{arguments: `+S 2:2 -rabbit log_levels [{connection,error}] disk_free_limit 2000 -rabbitmq_management load_definitions "/a -b.json"`},
 		[]string{"--disk-free-limit=2000", "--load-definitions=/a -b.json", "harmless " + arguments + ", +S", "!risky"},
@@ -102,6 +109,8 @@ var installations = map[string]struct {
 
 	"cluster":         {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", ".erlang.cookie": "C\n"}, []string{"--name=rabbit@b", "--cluster=rabbit@a=a:25672,rabbit@b=b:25672", "--backbone=0.0.0.0:25672", "--cluster-secret=C\n"}},
 	"cookie argument": {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", arguments: "-setcookie C -proto_dist inet_tls"}, []string{"--cluster-secret=C\n", "risky " + arguments + ", -proto_dist"}},
+	"discovery":       {files{conf: discovery}, []string{"error rabbitmq.conf line 1", "each would run alone"}},
+	"discovery, join": {files{conf: discovery, "--join": "a:6222"}, []string{"!error", "!notable"}},
 	"not listed":      {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@c"}, []string{"error", "the list lacks this node, rabbit@c"}},
 	"given cluster":   {files{conf: nodes, "--cluster": "x=x:1", "RABBITMQ_ERLANG_COOKIE": "C"}, []string{"!--name", "!--backbone", "--cluster-secret=C\n"}},
 }

@@ -50,6 +50,13 @@ func relativeWatermark(t *translator, s Setting) {
 	}
 }
 
+// definitionsPath translates the path of the definitions. RabbitMQ's default is "none".
+func definitionsPath(t *translator, s Setting) {
+	if s.Value != "none" {
+		t.set("load-definitions", s.Value, s, "")
+	}
+}
+
 func shortensSessions(_ *translator, s Setting) bool {
 	minutes, _ := strconv.Atoi(s.Value)
 	return minutes < 8*60
@@ -72,7 +79,7 @@ var rules = []rule{
 	{key: "listeners.ssl.*", do: listener("amqps")},
 	{key: "management.tcp.port", do: part("http", "15672")},
 	{key: "management.tcp.ip", do: part("http", "15672")},
-	{key: "management.listener.ssl", do: ignore}, // See olderListener.
+	{key: "management.listener.ssl", do: ignore}, // See olderListener and addDefaultHTTPS.
 	{key: "management.listener.port", do: olderListener},
 	{key: "management.listener.ip", do: olderListener},
 	{key: "management.listener.ssl_opts.*", do: deferTLS},
@@ -101,9 +108,9 @@ var rules = []rule{
 	{key: "loopback_users", do: remoteGuest("none")},
 	{key: "loopback_users.guest", do: remoteGuest("false")},
 	{key: "loopback_users.*", why: "every user but guest can log in from other machines", risky: unless("false")},
-	{key: "load_definitions", flag: "load-definitions"},
-	{key: "management.load_definitions", flag: "load-definitions"},
-	{key: "definitions.local.path", flag: "load-definitions"},
+	{key: "load_definitions", do: definitionsPath},
+	{key: "management.load_definitions", do: definitionsPath},
+	{key: "definitions.local.path", do: definitionsPath},
 	{key: "definitions.import_backend", do: onlyIf("local_filesystem", "load-definitions names a file")},
 	{key: "definitions.skip_if_unchanged", do: onlyIf("true", "unchanged definitions are always skipped")},
 	{key: "definitions.https.url", why: "the broker starts with guest, not with these users: save the file and name it in load-definitions", risky: unless()},
@@ -163,6 +170,7 @@ var rules = []rule{
 	{key: "prometheus.tcp.listener", do: listener("prometheus")},
 	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
 	{key: "prometheus.ssl.port", why: "the prometheus port has no TLS", risky: unless()},
+	{key: "prometheus.ssl.certfile", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
 	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions control access", risky: unless("internal", "rabbit_auth_backend_internal")},
 	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},

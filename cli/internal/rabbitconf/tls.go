@@ -38,6 +38,20 @@ func (t *translator) certificatePrefix() string {
 	return amqpTLS // The management plugin falls back on AMQP's options.
 }
 
+// addDefaultHTTPS opens the default port if the management plugin has TLS but no address for it.
+// Otherwise the plugin's default would apply, which is HTTP without TLS.
+func (t *translator) addDefaultHTTPS(settings []Setting) {
+	for _, s := range settings {
+		switch {
+		case t.has("https"):
+		case s.Key == "management.ssl.certfile":
+			t.set("https", "0.0.0.0:15671", s, "RabbitMQ's default port")
+		case s.Key == "management.listener.ssl" && s.Value == "true" && !t.has("http"):
+			t.set("https", "0.0.0.0:15672", s, "RabbitMQ's default port")
+		}
+	}
+}
+
 // addTLS translates the TLS options of all listeners.
 func (t *translator) addTLS() {
 	served := t.certificatePrefix()

@@ -58,6 +58,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	for _, s := range settings {
 		t.add(s)
 	}
+	t.addDefaultHTTPS(settings)
 	t.addPlugins()
 	t.addTLS()
 	t.addUser()
@@ -71,13 +72,22 @@ func (t *translator) translate(settings []Setting) Translation {
 		t.set("http", "0.0.0.0:15672", Setting{Key: "management.tcp.port", Value: "15672"}, "the default of RabbitMQ's management plugin: other machines can connect too")
 	}
 	if !t.has("http") {
-		t.set("http", "127.0.0.1:15672", Setting{}, "for rabbitmqctl on this machine; - for none")
+		t.addLocalHTTP()
 	}
 	t.addCluster()
 	t.yieldToGiven()
 	slices.SortStableFunc(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
 	slices.SortStableFunc(t.Left, func(a, b Left) int { return comparePlaces(a.Setting, b.Setting) })
 	return t.Translation
+}
+
+// addLocalHTTP opens HTTP on loopback beside HTTPS, unless HTTPS has taken that port.
+func (t *translator) addLocalHTTP() {
+	if slices.ContainsFunc(t.Flags, func(f Flag) bool { return f.Name == "https" && strings.HasSuffix(f.Value, ":15672") }) {
+		t.set("http", "-", Setting{}, "https uses its port")
+	} else {
+		t.set("http", "127.0.0.1:15672", Setting{}, "for rabbitmqctl on this machine; - for none")
+	}
 }
 
 type translator struct {
@@ -103,7 +113,8 @@ var supersedes = map[string][]string{
 // yieldToGiven removes the flags that a given flag overrides.
 func (t *translator) yieldToGiven() {
 	t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool {
-		winner := t.firstGiven(append([]string{f.Name}, supersedes[f.Name]...)...)
+		others := slices.DeleteFunc(slices.Clone(supersedes[f.Name]), func(flag string) bool { return t.given[flag] == "false" })
+		winner := t.firstGiven(append([]string{f.Name}, others...)...)
 		if winner != "" && f.From.Place() != "" {
 			t.leave(f.From, "--"+winner+" takes precedence")
 		}
@@ -190,7 +201,7 @@ func (t *translator) add(s Setting) {
 }
 
 // aboutSecurity matches text that can't be ignored safely, such as a misspelt default_password.
-var aboutSecurity = regexp.MustCompile(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|listener|interface`)
+var aboutSecurity = regexp.MustCompile(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|definitions|listener|interface`)
 
 // listener returns a handler that sets the named flag to a listener's address. A port without a
 // host means all interfaces.

@@ -23,7 +23,7 @@ func (t *translator) addUser() {
 	if t.has("load-definitions") {
 		t.set("no-guest", "true", Setting{}, "as in RabbitMQ, the definitions replace the default user")
 		for _, s := range t.seed {
-			t.warn(s, "as in RabbitMQ, the definitions replace the default user and vhost: add them to the definitions")
+			t.warn(s, "as in RabbitMQ, this is ignored when definitions are loaded: put the user and vhost into the definitions, or set MIRRORMQ_ADMIN_USER and MIRRORMQ_ADMIN_PASSWORD")
 		}
 		return
 	}
