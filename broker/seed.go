@@ -75,10 +75,28 @@ func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 		u.PasswordHash = metadata.HashPassword(cmp.Or(c.AdminPassword, c.Seed.GuestPassword, "guest"))
 		s.User = &u
 	}
-	if made, err := b.metadata.Seed(ctx, s); !made {
-		return "", err
+	made, err := b.metadata.Seed(ctx, s)
+	if made {
+		return u.Name, nil
 	}
-	return u.Name, nil
+	if err == nil {
+		b.warnOfLateSeed()
+	}
+	return "", err
+}
+
+// warnOfLateSeed logs a warning if the configured first user or password is not in effect. The
+// operator may have added it to lock out guest, and would otherwise believe that this worked.
+func (b *Broker) warnOfLateSeed() {
+	c, late := b.config, false
+	b.metadata.View(func(t *topology.State) {
+		late = c.AdminUser != "" && t.User(c.AdminUser) == nil ||
+			cmp.Or(c.Seed.GuestPassword, "guest") != "guest" && t.GuestHasDefaultPassword()
+	})
+	if late {
+		b.metadata.Logger.Warn("the default user and password are ignored, because this is not the first start: use rabbitmqctl add_user or change_password",
+			"user", cmp.Or(c.AdminUser, topology.Guest))
+	}
 }
 
 // loadDefinitions creates the configured first user, and applies Config.LoadDefinitions.
@@ -98,20 +116,21 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	switch {
-	case definesGuest && c.RemoteGuest: // Until the definitions are applied, guest may have the default password.
-		file.Then = func(context.Context) error {
-			b.metadata.AdmitRemoteGuest()
-			return nil
+	// This waits for the definitions. They may replace guest's default password, or bring the
+	// administrator that takes over from guest.
+	file.Then = func(ctx context.Context) error {
+		if err := b.metadata.DropLockedGuest(ctx); err != nil {
+			return err
 		}
-	case c.RemoteGuest:
-		b.metadata.AdmitRemoteGuest()
-	}
-	if c.Seed.NoGuest && file.NewUser != "" && !definesGuest { // The definitions may bring the administrator that takes over.
-		file.Then = b.metadata.DropGuest
-	}
-	if c.LoadDefinitions == "" {
+		if c.RemoteGuest {
+			b.metadata.AdmitRemoteGuest()
+		}
 		return nil
 	}
-	return retryOnTimeout(func() error { return b.newDefinitions().Load(ctx, b.life, file) })
+	return retryOnTimeout(func() error {
+		if c.LoadDefinitions == "" {
+			return file.Then(ctx)
+		}
+		return b.newDefinitions().Load(ctx, b.life, file)
+	})
 }

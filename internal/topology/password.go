@@ -77,3 +77,15 @@ func (s *State) VerifyPassword(name, password string) bool {
 
 // GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
 func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }
+
+// LockedGuest returns a guest whose hash matches no password. It stands in for a removed guest while
+// there is no other administrator, because the last administrator can't be deleted.
+func LockedGuest() User {
+	return User{Name: Guest, PasswordHash: make([]byte, SHA256.new().Size()), Tags: []string{Administrator}}
+}
+
+// GuestIsLocked reports whether the user guest exists and has the hash of LockedGuest.
+func (s *State) GuestIsLocked() bool {
+	locked := LockedGuest()
+	return s.users[Guest] != nil && s.users[Guest].SameHash(&locked)
+}

@@ -24,10 +24,13 @@ func (p *plan) planUsers(d *File) error {
 	err := each(d.Users, func(u User, at Position) string {
 		wanted := &u.User
 		existing := p.users[u.Name]
-		// The guest user's password may be replaced as long as it is still the default password.
-		first := u.Name == p.options.New || u.Name == topology.Guest && p.now.GuestHasDefaultPassword()
+		// The guest user's password may be replaced as long as it is the default password, or locked.
+		first := u.Name == p.options.New || u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked())
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
+			if u.Password == nil && !existing.SameHash(wanted) || u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password) {
+				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run rabbitmqctl change_password")
+			}
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
 		case u.Password != nil && existing != nil && p.now.User(u.Name) == existing && p.now.VerifyPassword(u.Name, *u.Password):
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing // A new salt would look like a change.

@@ -2,8 +2,8 @@ package metadata
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -18,8 +18,8 @@ type SeedConfig struct {
 }
 
 // Seed applies a seed, if the only user is the unchanged guest. The seed changes at least the salt of
-// guest's password, so no later start applies another seed. Several brokers of a new cluster may
-// call Seed at the same time, with the same seed.
+// guest's password, or leaves guest to the definitions, so no later start applies another seed.
+// Several brokers of a new cluster may call Seed at the same time, with the same seed.
 // REQUIRES: the local topology is up to date.
 func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
 	var untouched, hasVhost bool
@@ -27,8 +27,11 @@ func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
 	m.View(func(t *topology.State) {
 		users := t.Users()
 		untouched = len(users) == 1 && users[0].SameHash(topology.New().User(topology.Guest))
+		if s.User == nil && s.KeepGuest && t.Definitions() != "" {
+			untouched = false // The definitions have given guest the same password again.
+		}
 		_, hasVhost = t.Vhost(vhost)
-		s.KeepRoot = s.KeepRoot || vhost == "/" || len(t.Queues("/")) > 0
+		s.KeepRoot = s.KeepRoot || vhost == "/" || rootIsUsed(t)
 	})
 	if !untouched {
 		return false, nil
@@ -41,10 +44,7 @@ func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
 		ops = topology.AppendPutPermission(topology.AppendPutUser(ops, *s.User), s.Permission)
 	}
 	if !s.KeepGuest && (s.User == nil || s.User.Name != topology.Guest) {
-		// The last administrator can't be deleted. In that case guest stays, with a password that is
-		// not known anywhere.
-		ops = topology.AppendPutUser(ops, topology.User{Name: topology.Guest, PasswordHash: HashPassword(rand.Text()), Tags: []string{topology.Administrator}})
-		ops = topology.AppendDeleteUser(ops, topology.Guest)
+		ops = topology.AppendDeleteUser(topology.AppendPutUser(ops, topology.LockedGuest()), topology.Guest)
 	}
 	if !s.KeepRoot {
 		ops = topology.AppendDeleteVhost(ops, "/")
@@ -58,9 +58,22 @@ func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
 	return true, nil
 }
 
-// DropGuest deletes guest, unless it is the last administrator.
-func (m *Store) DropGuest(ctx context.Context) error {
-	_, err := m.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest))
+// rootIsUsed reports whether the vhost "/" has queues, exchanges or policies that a user created.
+func rootIsUsed(t *topology.State) bool {
+	return len(t.Queues("/")) > 0 || len(t.Exchanges("/")) > len(topology.New().Exchanges("/")) ||
+		slices.ContainsFunc(t.Policies(), func(p topology.Policy) bool { return p.Vhost == "/" })
+}
+
+// DropLockedGuest deletes a guest that Seed could only lock, if there is another administrator now.
+// It logs a warning if the locked guest is the only user.
+func (m *Store) DropLockedGuest(ctx context.Context) (err error) {
+	var locked, alone bool
+	m.View(func(t *topology.State) { locked, alone = t.GuestIsLocked(), len(t.Users()) == 1 })
+	if locked && alone {
+		m.Logger.Warn("no user can log in: add users to the definitions, or run rabbitmqctl add_user on this machine")
+	} else if locked {
+		_, err = m.Change(ctx, topology.AppendDeleteUser(raftgroup.TakeOps(), topology.Guest))
+	}
 	return err
 }
 

@@ -96,7 +96,7 @@ func seedFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "remote-guest", EnvVars: envName("remote-guest"), Usage: "let guest log in from other hosts"},
 		&cli.BoolFlag{Name: "no-guest", EnvVars: envName("no-guest"), Usage: "at the first start, remove guest, unless --load-definitions defines that user"},
-		text("guest-password", "guest", "give guest this `PASSWORD`"),
+		text("guest-password", "guest", "give guest this `PASSWORD`; use the environment variable, because other users can see the command line"),
 		text("default-vhost", "/", "create the vhost `NAME` in place of /"),
 		text("default-tags", "administrator", "give --admin-user these `TAGS`, separated by commas; - for none"),
 		text("default-configure", ".*", "let the first user configure names that match `PATTERN`"),

@@ -80,6 +80,7 @@ func TestGuestLogsInFromOtherHostsOnlyIfAllowed(t *testing.T) {
 	s.End(t)
 	s = clitest.ServeAt(t, data, "--rabbitmq-config", rabbitDirectory(t, map[string]string{"rabbitmq.conf": openGuest + "default_user = late\ndefault_pass = p"}))
 	s.Stderr.WaitFor(t, "guest can log in from other hosts")
+	s.Stderr.WaitFor(t, "the default user and password are ignored")
 	wantRemote(t, s, "guest:guest", "users", 200, "!late")
 	s.End(t)
 }
@@ -100,6 +101,36 @@ func TestDefinitionsReplaceTheDefaultUser(t *testing.T) {
 		wantRemote(t, s, "guest:guest", "whoami", 401)
 		s.End(t)
 	}
+}
+
+func TestUsersAddedToTheDefinitionsLaterCanLogIn(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	for _, step := range []struct {
+		password, log string
+		status        int
+	}{{"", "no user can log in", 401}, {"first", "definitions applied", 200}, {"second", "keeps its password", 200}} {
+		users := ""
+		if step.password != "" {
+			users = fmt.Sprintf(`{"name": "guest", "password": %q, "tags": "administrator"}`, step.password)
+		}
+		s := clitest.ServeAt(t, data, "--rabbitmq-config", rabbitDirectory(t, map[string]string{
+			"rabbitmq.conf": openGuest + "load_definitions = DIR/all.json",
+			"all.json":      `{"vhosts": [{"name": "shop"}], "users": [` + users + `]}`,
+		}))
+		s.Stderr.WaitFor(t, step.log)
+		wantRemote(t, s, "guest:first", "whoami", step.status)
+		s.End(t)
+	}
+}
+
+func TestADefaultVhostDoesNotReplaceAUsedOne(t *testing.T) {
+	t.Parallel()
+	data, dir := t.TempDir(), rabbitDirectory(t, map[string]string{"all.json": `{"exchanges": [{"name": "orders", "vhost": "/", "type": "topic", "durable": true}]}`})
+	clitest.ServeAt(t, data, "--load-definitions", dir).End(t)
+	s := clitest.ServeAt(t, data, "--default-vhost", "shop", "--remote-guest")
+	wantRemote(t, s, "guest:guest", "definitions", 200, `"orders"`, `"shop"`)
+	s.End(t)
 }
 
 func TestAllCommandsRefuseAWeakerConfiguration(t *testing.T) {
