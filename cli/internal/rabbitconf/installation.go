@@ -41,7 +41,7 @@ func TranslateDirectory(dir string, given map[string]string) (Translation, error
 		return Translation{}, err
 	}
 	in.addArguments()
-	in.addVariables()
+	in.addVariables(given["data"])
 	if in.plugins, err = in.readPlugins(); err != nil {
 		return Translation{}, err
 	}

@@ -86,6 +86,8 @@ var installations = map[string]struct {
 	"given listener":   {files{conf: "ssl_options.cacertfile = /ca\nssl_options.verify = verify_peer", "--amqps": ":1"}, []string{"--tls-client-ca=/ca"}},
 	"deprecated":       {files{"RABBITMQ_DEFAULT_PASS_FILE": "/p", "RABBITMQ_SSL_VERIFY": "x"}, []string{"error", "default_pass = $(<PATH)", "ssl_options.verify = VALUE"}},
 	"other variables":  {files{"RABBITMQ_LOGS": "-", "RABBITMQ_PORT": "tcp://10.0.0.1:5672"}, []string{"harmless RABBITMQ_LOGS", "!RABBITMQ_PORT"}},
+	"data in place":    {files{"RABBITMQ_MNESIA_BASE": "/data", "--data": "/data/new"}, []string{"!MNESIA"}},
+	"data elsewhere":   {files{"RABBITMQ_MNESIA_BASE": "/data", "--data": "/database"}, []string{"notable RABBITMQ_MNESIA_BASE"}},
 	"definitions":      {files{conf: "management.load_definitions = /d", "RABBITMQ_DEFAULT_USER": "a"}, []string{"--load-definitions=/d", "--no-guest=true", "!--admin", "notable RABBITMQ_DEFAULT_USER"}},
 
 	"shell":         {files{shell: "# c\nulimit -n 9\nN=a\nexport NODENAME=\"$N@${N}\"'$x' # c\nRABBITMQ_NODE_PORT=1\nX=$(date)"}, []string{"--name=a@a$x", "--amqp=0.0.0.0:1", "!risky"}},

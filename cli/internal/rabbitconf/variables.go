@@ -1,10 +1,12 @@
 package rabbitconf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -78,18 +80,41 @@ func successor(name string) string {
 	return strings.NewReplacer("management_ssl_", "management.ssl.", "ssl_", "ssl_options.", "watermark", "watermark.relative").Replace(key) + " = VALUE"
 }
 
-// addVariables turns variables into settings, and notes those that have no effect.
-func (in *installation) addVariables() {
+// addVariables turns variables into settings, and notes those that have no effect. data is the
+// broker's data directory, or "" if none is given.
+func (in *installation) addVariables(data string) {
 	for name, s := range base.InKeyOrder(in.variables) {
 		switch {
 		case variableKeys[name] != "":
 			s.Key = variableKeys[name]
 			in.drop(s.Key) // The setting goes last, so that it overrides a part of an earlier address.
 			in.put(s)
+		case name == "MNESIA_BASE", name == "MNESIA_DIR":
+			// In the image, rabbitmq-server links the data directory to that place.
+			if !isWithin(data, cmp.Or(in.variable("MNESIA_DIR").Value, s.Value)) {
+				in.left = append(in.left, Left{s, "the broker keeps its data elsewhere: set --data to a directory in that place", Notable})
+			}
+		case name == "LOG_BASE":
+			in.left = append(in.left, Left{s, "the broker logs to standard error; only the image's rabbitmq-server -detached sends that to a file", Harmless})
 		case !hasEffect(name) && !notSettings.MatchString(name):
 			in.left = append(in.left, Left{s, "MirrorMQ does not read this variable", Harmless})
 		}
 	}
+}
+
+// isWithin reports whether path is dir or lies below it. It follows the links of a path that exists.
+func isWithin(path, dir string) bool {
+	resolve := func(path string) string {
+		if target, err := filepath.EvalSymlinks(path); err == nil {
+			return target
+		}
+		return path
+	}
+	isBelow := func(path, dir string) bool {
+		rest, err := filepath.Rel(dir, path)
+		return err == nil && filepath.IsLocal(rest)
+	}
+	return path != "" && (isBelow(path, dir) || isBelow(resolve(path), resolve(dir)))
 }
 
 var (
