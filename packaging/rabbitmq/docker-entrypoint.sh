@@ -5,7 +5,8 @@ set -eu
 case "$(id -u) ${1##*/} ${2-}" in
 "0 rabbitmq-server "* | "0 mirrormq serve")
     # A file that is mounted read-only keeps its owner. The broker reports it if that matters.
-    find /var/lib/rabbitmq /var/log/rabbitmq ! -user rabbitmq -exec chown -h rabbitmq:rabbitmq {} + 2>/dev/null || true
+    # Groups and the log directory stay as they are, because other programs may share them.
+    find /var/lib/rabbitmq ! -user rabbitmq -exec chown -h rabbitmq {} + 2>/dev/null || true
     exec gosu rabbitmq "$@"
     ;;
 esac

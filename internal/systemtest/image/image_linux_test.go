@@ -49,7 +49,7 @@ func TestTheImageHasWorkingTools(t *testing.T) {
 		{`! apt-get install -y curl`, "COPY a static program"},
 		{`rabbitmq-server; echo "exit $?"; rabbitmqctl -q wait /var/lib/rabbitmq/mnesia/*.pid`, "stop it first with rabbitmqctl shutdown\nexit 2"},
 		{`rabbitmq-queues help && rabbitmq-plugins list -e -m`, "rabbitmq_prometheus"},
-		{`cd /usr/share; ls doc/bash-static/copyright doc/libc6/copyright common-licenses/GPL-3 && cat doc/SOURCES`, "built from busybox (= "},
+		{`cd /usr/share; ls doc/bash-static/copyright doc/libc6/copyright common-licenses/GPL-3 && cat doc/SOURCES`, "built from busybox="},
 	} {
 		c.prints(tool.script, tool.want)
 	}
@@ -72,6 +72,7 @@ func TestDefinitionsLoadAtTheStartAndAVolumeAtMnesiaKeepsTheData(t *testing.T) {
 	c := p.up()["rabbitmq"].healthy()
 	c.login("billing:ledger", "accounts").send("invoices", "invoice.created", "first")
 	c.refuses("guest:guest")
+	c.prints("stat -c %u:%g /var/lib/rabbitmq/mnesia /var/log/rabbitmq", "999:0\n0:0\n")
 	c.stop(syscall.SIGTERM)
 	p.up()["rabbitmq"].healthy().login("billing:ledger", "accounts").receives("to-print", "first")
 }
@@ -134,6 +135,9 @@ func TestAnEntryPointWritesTheConfiguration(t *testing.T) {
 	c := p.up()["rabbitmq"].healthy()
 	c.brokerRunsAs("999")
 	c.login("ops:from-a-file", "").store("orders", "first")
+	if strings.Contains(c.log(), "MNESIA_BASE") {
+		t.Error("the log should not list MNESIA_BASE as unused")
+	}
 	c.stop(syscall.SIGTERM)
 	c = p.up()["rabbitmq"].healthy()
 	c.login("ops:from-a-file", "").receives("orders", "first")
@@ -146,6 +150,32 @@ func TestAnEntryPointWritesTheConfiguration(t *testing.T) {
 	c.start([]string{"rabbitmq-server", "-detached"})
 	c.exits(2)
 	c.logged("auth_backends")
+}
+
+func TestArgumentsForErlangAreAppliedOrRefused(t *testing.T) {
+	c := fromTestdata(t, "plain").create("rabbitmq")
+	c.Cmd = []string{"rabbitmq-server", "-rabbit", "auth_backends", "[rabbit_auth_backend_ldap]"}
+	c.boot()
+	c.exits(2)
+	c.logged("auth_backends")
+	c.Cmd = []string{"rabbitmq-server", "+S", "2", "-rabbit", "loopback_users", `[<<"guest">>]`}
+	c.boot()
+	c.healthy().refuses("guest:guest")
+}
+
+// Compose keeps an anonymous volume when it recreates a container, but loses it after `down`.
+func TestEarlierDataDoNotHideANewPlaceForTheData(t *testing.T) {
+	c := fromTestdata(t, "plain").up()["rabbitmq"].healthy()
+	c.login("guest:guest", "").store("orders", "first")
+	c.stop(syscall.SIGTERM)
+	c.bind(t.TempDir(), "/var/lib/rabbitmq/mnesia", false)
+	c.boot()
+	c.exits(2)
+	c.logged("Move that directory into /var/lib/rabbitmq/mnesia")
+	c.start([]string{"mv", "/var/lib/rabbitmq/mirrormq", "/var/lib/rabbitmq/mnesia"})
+	c.exits(0)
+	c.boot()
+	c.healthy().login("guest:guest", "").receives("orders", "first")
 }
 
 func TestTheBrokerRefusesRabbitMQsData(t *testing.T) {
