@@ -35,7 +35,7 @@ LAST_RELEASE ?= 5636643
 PLAY ?= all
 # make released: the name of BINARY's release.
 RELEASE ?=
-# make packages: the package kinds and platforms, all by default.
+# make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.
 KINDS ?= archives,deb,rpm,image,image-rabbitmq,sbom
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2

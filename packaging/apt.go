@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/CycloneDX/cyclonedx-go"
@@ -33,28 +35,58 @@ APT::Architectures { "%[2]s"; };
 // systemPackage is a downloaded and unpacked .deb.
 type systemPackage struct {
 	name, version, processor string
-	// source is the name and version of the source package. builtUsing lists the sources of the
-	// libraries that are linked statically.
-	source, builtUsing string
-	dir                string // holds the package's files
+	// sources has NAME=VERSION for its source package, and for each statically linked library.
+	sources []string
+	dir     string // holds the package's files
+}
+
+// fetch runs an apt-get command that downloads into dir. apt checks the signatures. Its state is in
+// the directory state, and the settings follow aptConfiguration.
+func fetch(dir, state, processor, settings string, command ...string) error {
+	configuration := filepath.Join(state, "apt.conf")
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.MkdirAll(filepath.Join(state, "lists", "partial"), 0o755)); err != nil {
+		return err
+	}
+	if err := os.WriteFile(configuration, []byte(fmt.Sprintf(aptConfiguration, state, processor)+settings), 0o644); err != nil {
+		return err
+	}
+	// The update also fails if an unrelated source is down, so the download decides.
+	_, updating := output(dir, "apt-get", "-c", configuration, "-qq", "update")
+	if _, err := output(dir, "apt-get", append([]string{"-c", configuration, "-qq"}, command...)...); err != nil {
+		return fmt.Errorf("this machine's apt sources don't provide a package; build on Debian with a complete mirror, or omit this kind from KINDS: %w", errors.Join(updating, err))
+	}
+	return nil
+}
+
+// sourceType matches the type of an entry in either format of sources.list.
+var sourceType = regexp.MustCompile(`(?m)^(?:[ \t]*deb([ \t])|(Types: ?).*)`)
+
+// downloadSources fetches source packages, given as NAME=VERSION, into dir. Few machines list
+// deb-src entries, so apt gets a copy of the entries in etc, with that type.
+func downloadSources(dir, state, etc string, sources []string) error {
+	parts := filepath.Join(state, "sources.list.d")
+	if err := os.MkdirAll(parts, 0o755); err != nil {
+		return err
+	}
+	lists, _ := filepath.Glob(etc + "/sources.list.d/*") // The pattern is valid.
+	for _, list := range append(lists, etc+"/sources.list") {
+		text, err := os.ReadFile(list)
+		if err != nil {
+			continue // Each list is optional, and apt reports a package that it can't find.
+		}
+		if err := os.WriteFile(filepath.Join(parts, filepath.Base(list)), sourceType.ReplaceAll(text, []byte("${2}deb-src${1}")), 0o600); err != nil {
+			return err
+		}
+	}
+	settings := fmt.Sprintf("Dir::Etc::SourceList \"/dev/null\";\nDir::Etc::SourceParts \"%s\";\n", parts)
+	return fetch(dir, state, "amd64", settings, append([]string{"source", "--download-only", "--only-source"}, sources...)...)
 }
 
 // download fetches packages for a processor from this machine's apt sources, and unpacks them
-// below dir. apt checks their signatures. The result is in the order of the names.
+// below dir. The result is in the order of the names.
 func download(dir, processor string, names []string) ([]systemPackage, error) {
-	if err := os.MkdirAll(filepath.Join(dir, "lists", "partial"), 0o755); err != nil {
-		return nil, err
-	}
-	if err := os.WriteFile(filepath.Join(dir, "apt.conf"), fmt.Appendf(nil, aptConfiguration, dir, processor), 0o644); err != nil {
-		return nil, err
-	}
-	// The update also fails if an unrelated source is down, so the download decides.
-	_, updating := output(dir, "apt-get", "-c", "apt.conf", "-qq", "update")
-	if _, err := output(dir, "apt-get", append([]string{"-c", "apt.conf", "-qq", "download"}, names...)...); err != nil {
-		if updating != nil {
-			err = fmt.Errorf("%w\n%w", updating, err)
-		}
-		return nil, fmt.Errorf("this machine's apt sources don't provide the tools for %s; build on Debian, or omit this kind from KINDS: %w", processor, err)
+	if err := fetch(dir, dir, processor, "", append([]string{"download"}, names...)...); err != nil {
+		return nil, fmt.Errorf("the tools for %s: %w", processor, err)
 	}
 	var packages []systemPackage
 	for _, name := range names {
@@ -74,16 +106,17 @@ func unpack(dir, name string) (systemPackage, error) {
 	if err != nil || len(files) != 1 {
 		return p, fmt.Errorf("apt-get downloaded %d files for %s, want one", len(files), name)
 	}
-	const format = "${Version}|${Architecture}|${source:Package} (= ${source:Version})|${Built-Using}"
+	const format = "${Version}|${Architecture}|${source:Package}=${source:Version}, ${Built-Using}"
 	text, err := output(dir, "dpkg-deb", "--show", "--showformat", format, files[0])
 	if err != nil {
 		return p, err
 	}
 	fields := strings.Split(text, "|")
-	if len(fields) != 4 {
-		return p, fmt.Errorf("dpkg-deb describes %s as %q, want four fields", name, text)
+	if len(fields) != 3 {
+		return p, fmt.Errorf("dpkg-deb describes %s as %q, want three fields", name, text)
 	}
-	p.version, p.processor, p.source, p.builtUsing = fields[0], fields[1], fields[2], fields[3]
+	p.version, p.processor = fields[0], fields[1]
+	p.sources = strings.Fields(strings.NewReplacer(" (= ", "=", ")", "", ",", " ").Replace(fields[2]))
 	_, err = output(dir, "dpkg-deb", "--extract", files[0], p.dir)
 	return p, err
 }
@@ -111,15 +144,12 @@ func (p systemPackage) read(pattern string) ([]byte, error) {
 	return nil, fmt.Errorf("the package %s %s has no file %s", p.name, p.version, pattern)
 }
 
-// sources names the source packages that the package was built from.
-func (p systemPackage) sources() string { return strings.TrimSuffix(p.source+", "+p.builtUsing, ", ") }
-
 // component describes the package for a bill of materials. The vendor is "debian" or "ubuntu".
 func (p systemPackage) component(vendor string) cyclonedx.Component {
 	at := "pkg:deb/" + vendor + "/" + p.name + "@" + url.QueryEscape(p.version) + "?arch=" + p.processor
 	return cyclonedx.Component{
 		Type: cyclonedx.ComponentTypeLibrary, Name: p.name, Version: p.version, BOMRef: at, PackageURL: at,
-		Properties: &[]cyclonedx.Property{{Name: "sources", Value: p.sources()}},
+		Properties: &[]cyclonedx.Property{{Name: "sources", Value: strings.Join(p.sources, " ")}},
 	}
 }
 

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path"
@@ -51,6 +53,9 @@ func rabbitmqImage(r *release, out string) (names []string, err error) {
 		if err != nil {
 			return nil, v1.Config{}, err
 		}
+		for _, tool := range packages {
+			r.toolSources = append(r.toolSources, tool.sources...)
+		}
 		sbom, err := r.imageSBOM(out, p, vendor, packages)
 		if err != nil {
 			return nil, v1.Config{}, err
@@ -60,6 +65,23 @@ func rabbitmqImage(r *release, out string) (names []string, err error) {
 		return entries, rabbitmqConfig(), err
 	})
 	return append(names, image...), err
+}
+
+func (r *release) sourcesArchive() string { return "mirrormq_" + r.version + "_tool-sources.tar" }
+
+// toolSources writes the archive of the tools' source packages, which the GPL requires of anyone who
+// distributes the image. A link to Debian's mirrors would not do, because those drop superseded
+// versions. This kind is not a default, because some mirrors lack sources.
+func toolSources(r *release, out string) ([]string, error) {
+	if len(r.toolSources) == 0 {
+		return nil, errors.New("no image with tools was built: list the kind image-rabbitmq before this one")
+	}
+	dir := filepath.Join(r.work, "tool-sources")
+	sources := slices.Compact(slices.Sorted(slices.Values(r.toolSources)))
+	if err := downloadSources(dir, filepath.Join(r.work, "apt-sources"), "/etc/apt", sources); err != nil {
+		return nil, err
+	}
+	return save(out, r.sourcesArchive(), func(w io.Writer) error { return r.tarDirectory(w, dir) })
 }
 
 // imageSBOM writes the bill of materials of the program and the tools beside it.
@@ -96,7 +118,7 @@ func rabbitmqConfig() v1.Config {
 
 // rabbitmqEntries returns the image's file system.
 func (r *release) rabbitmqEntries(p program, vendor string, packages []systemPackage) ([]layerEntry, error) {
-	entries, err := toolEntries(p.processor, vendor, packages)
+	entries, err := r.toolEntries(p.processor, vendor, packages)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +162,7 @@ func (r *release) rabbitmqEntries(p program, vendor string, packages []systemPac
 }
 
 // toolEntries returns the shells and tools, with their licenses and the versions of their sources.
-func toolEntries(processor, vendor string, packages []systemPackage) (entries []layerEntry, err error) {
+func (r *release) toolEntries(processor, vendor string, packages []systemPackage) (entries []layerEntry, err error) {
 	type copied struct {
 		from, to string
 		mode     int64
@@ -154,9 +176,10 @@ func toolEntries(processor, vendor string, packages []systemPackage) (entries []
 		"libc6":              {{"lib/*/libc.so.6", "lib/libc.so.6", 0o755}, {"lib/*/ld-linux-*", loaders[processor], 0o755}},
 		"netcat-traditional": {{"bin/nc.traditional", "usr/bin/nc", 0o755}},
 	}
-	sources := "This image has files of these " + vendor + " packages. To get a source, run apt-get source NAME=VERSION.\n\n"
+	sources := "This image has files of these " + vendor + " packages. For their sources, run apt-get source NAME=VERSION,\n" +
+		"or ask the distributor of the image for " + r.sourcesArchive() + ".\n\n"
 	for _, p := range packages {
-		sources += p.name + " " + p.version + ", built from " + p.sources() + "\n"
+		sources += p.name + " " + p.version + ", built from " + strings.Join(p.sources, " ") + "\n"
 		for _, f := range append(wanted[p.name], text("doc/"+p.name+"/copyright")) {
 			content, err := p.read(f.from)
 			if err != nil {

@@ -28,7 +28,7 @@ import (
 type maker func(r *release, out string) (names []string, err error)
 
 var makers = map[string]maker{
-	"archives": archives, "deb": debs, "rpm": rpms, "image": image, "image-rabbitmq": rabbitmqImage, "sbom": sboms,
+	"archives": archives, "deb": debs, "rpm": rpms, "image": image, "image-rabbitmq": rabbitmqImage, "tool-sources": toolSources, "sbom": sboms,
 }
 
 func main() {
@@ -51,7 +51,7 @@ func main() {
 func run(ctx context.Context, r *release, out string, kinds, platforms []string) error {
 	for _, kind := range kinds {
 		if makers[kind] == nil {
-			return fmt.Errorf("unknown kind %q: want archives, deb, rpm, image, image-rabbitmq or sbom", kind)
+			return fmt.Errorf("unknown kind %q: want archives, deb, rpm, image, image-rabbitmq, tool-sources or sbom", kind)
 		}
 	}
 	var err error

@@ -26,6 +26,8 @@ type release struct {
 	time     time.Time
 	programs []program
 	own      program // the program built for this machine
+	// toolSources has NAME=VERSION for the source of each tool in the images built so far.
+	toolSources []string
 }
 
 // program is mirrormq built for one platform.
