@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // language says how the test provides what a program needs.
@@ -98,7 +100,7 @@ func installDebian(t *testing.T, packages []string) {
 		return
 	}
 	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
-		t.Skipf("installing %s needs root on Debian", strings.Join(missing, " "))
+		systemtest.Impossible(t, "installing "+strings.Join(missing, " ")+" needs root on Debian")
 	}
 	apt.Lock()
 	defer apt.Unlock()
