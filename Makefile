@@ -112,6 +112,10 @@ conformance: build ## the tests of rabbitmq/amqp091-go against our broker
 apitools: build ## run RabbitMQ's management tools against RabbitMQ and our broker
 	BINARY=./$(BINARY) internal/systemtest/apitools/run
 
+.PHONY: provisioning
+provisioning: build ## apply Ansible's and Puppet's modules twice, to RabbitMQ and our broker (Debian, root; PLAY=short for a part)
+	BINARY=./$(BINARY) internal/systemtest/provisioning/run $(filter short,$(PLAY))
+
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
 	$(GOTEST) -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 
