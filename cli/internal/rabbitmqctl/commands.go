@@ -75,7 +75,7 @@ func chooseCommand(tool string, args []string, out, errOut io.Writer) (*command,
 	case name == "" && helps:
 		printHelp(out, tool)
 	case instead != "":
-		fmt.Fprintf(errOut, "Error: MirrorMQ has no %s: %s\n", name, instead)
+		fmt.Fprintf(errOut, "Error: MirrorMQ has no command %s: %s\n", name, instead)
 		return nil, exitUnavailable
 	default:
 		if name != "" {

@@ -64,9 +64,9 @@ func wait(ctx context.Context, x *ctl, args []string) error {
 	case err != nil:
 		return err
 	case len(args) > 0 && x.has("pid"):
-		return fail(exitUsage, "Cannot specify both pid and pidfile")
+		return fail(exitUsage, `"Cannot specify both pid and pidfile"`)
 	case len(args) == 0 && pid == 0:
-		return fail(exitUsage, "No pid or pidfile specified")
+		return fail(exitUsage, `"No pid or pidfile specified"`)
 	}
 	if err := x.awaitReady(ctx, func() bool { return pid > 0 && !isRunning(pid) }); err != nil {
 		return err

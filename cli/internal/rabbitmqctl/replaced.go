@@ -16,7 +16,7 @@ var replacements = []struct{ commands, instead string }{
 	{"update_cluster_nodes discover_peers", "a broker remembers its cluster; mirrormq status shows the members"},
 	{"sync_queue cancel_sync_queue", "copies catch up on their own; mirrormq status shows their lag"},
 	{"check_if_new_quorum_queue_replicas_have_finished_initial_sync metadata_store_status schema_info", "mirrormq status shows the groups and the lag of their copies"},
-	{"add_member delete_member", "queues have their copies in groups: run mirrormq move group GROUP BROKER…"},
+	{"add_member delete_member", "to move the group that holds the queue, run mirrormq move group GROUP BROKER…"},
 	{"grow", "a new broker gets its share of copies on its own; for more copies, run mirrormq set copies N"},
 	{"shrink", "run mirrormq drain BROKER"},
 	{"reclaim_quorum_memory", "run rabbitmqctl force_gc"},
