@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -145,13 +146,17 @@ func (x *ctl) awaitExit(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// control sends a request that acts on the connected broker alone.
+// control sends a request that acts on the connected broker alone. If there are several URLs, --node
+// must name the broker. Otherwise a repeated "stop" would stop one broker after another.
 func (x *ctl) control(ctx context.Context, method, path string, body any) error {
+	if strings.Contains(os.Getenv("MIRRORMQ_API"), ",") && !x.isNamed() {
+		return unsupported("MIRRORMQ_API lists several brokers, and this command acts on one: name it, as in --node %s", x.broker)
+	}
 	err := x.api.Do(ctx, method, "broker/"+path, body, nil)
 	if exit.IsNotFound(err) {
 		return fail(exitUnavailable, "%s runs a release that lacks this command: upgrade it", x.broker)
 	}
-	return asInvalid(err)
+	return asUnavailable(ctx, asInvalid(err))
 }
 
 func (x *ctl) adjust(ctx context.Context, to httpapi.Settings) error {

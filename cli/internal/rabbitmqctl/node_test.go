@@ -122,6 +122,17 @@ func TestNewLimitsBlockAndUnblockPublishers(t *testing.T) {
 	}
 }
 
+func TestOneOfSeveralBrokersIsStoppedOnlyByName(t *testing.T) {
+	amqpURL, url := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", url+","+url)
+	for _, line := range []string{"stop --idempotent", "stop_app", "stop_app -n rabbit@localhost"} {
+		run(t, "rabbitmqctl "+line).Want(t, exitUnavailable, "--node b1")
+	}
+	dial(t, amqpURL)
+	run(t, "rabbitmqctl stop_app -n rabbit@b1").Want(t, exit.OK)
+	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
+}
+
 func TestOnlyAdministratorsControlTheBroker(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)

@@ -73,6 +73,16 @@ func asInvalid(err error) error {
 	return err
 }
 
+// asUnavailable converts the status 503 to a ctlError with the broker's reason, which would otherwise
+// be reported as a timeout.
+func asUnavailable(ctx context.Context, err error) error {
+	var f *exit.Error
+	if ctx.Err() == nil && errors.As(err, &f) && f.Code == exit.Timeout {
+		return fail(exitUnavailable, "%v", f.Err)
+	}
+	return err
+}
+
 // ctl holds the state of one invocation.
 type ctl struct {
 	name           string // the tool's name
