@@ -131,8 +131,8 @@ func closeConnection(ctx context.Context, x *ctl, args []string) error {
 
 func closeUserConnections(ctx context.Context, x *ctl, args []string) error {
 	x.say("Closing connections of user %s, reason: %s...", args[0], args[1])
-	_, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("user").Str == args[0] })
-	return err
+	// Unlike the list of connections, this request fails if a broker does not answer.
+	return asUnavailable(ctx, x.api.WithReason(args[1]).Do(ctx, http.MethodDelete, "connections/username/"+url.PathEscape(args[0]), nil, nil))
 }
 
 func closeAllConnections(ctx context.Context, x *ctl, args []string) error {

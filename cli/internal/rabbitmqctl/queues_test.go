@@ -1,6 +1,8 @@
 package rabbitmqctl
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -58,6 +60,28 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	if strings.Contains(r.Stdout, "secret") {
 		t.Errorf("set_parameter printed %q, want no password", r.Stdout)
 	}
+}
+
+func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {
+	amqpURL, url := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", url)
+	c, _ := dial(t, amqpURL)
+	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exit.OK)
+	if e := receive(t, closed); e == nil || !strings.Contains(e.Reason, "revoked") {
+		t.Errorf("the connection ended with %v, want the given reason", e)
+	}
+
+	incomplete := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			http.Error(w, `{"error":"no_answer","reason":"b2 does not answer"}`, http.StatusServiceUnavailable)
+			return
+		}
+		_, _ = w.Write([]byte("[]"))
+	}))
+	defer incomplete.Close()
+	t.Setenv("MIRRORMQ_API", incomplete.URL)
+	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exitUnavailable, "b2 does not answer")
 }
 
 func TestAReplacedCommandFailsWithOneLine(t *testing.T) {
