@@ -42,6 +42,7 @@ func exportDefinitions(ctx context.Context, x *ctl, args []string) error {
 		return err
 	}
 	if args[0] == "-" {
+		x.answered = true
 		return write(x.out)
 	}
 	return files.WriteAtomically(args[0], write)

@@ -84,6 +84,18 @@ func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {
 	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exitUnavailable, "b2 does not answer")
 }
 
+func TestExportedDefinitionsAreTheOnlyOutput(t *testing.T) {
+	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, map[string]string{"/api/definitions": `{"users":[]}`}))
+	run(t, "rabbitmqctl export_definitions - --formatter json").WantOut(t, `{"users":[]}`)
+}
+
+func TestAnOptionWithoutItsValueIsRefused(t *testing.T) {
+	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, nil))
+	for _, line := range []string{"--pid wait", "--limit close_all_connections a b"} {
+		run(t, "rabbitmqctl "+line).Want(t, exitUsage, "needs a value")
+	}
+}
+
 func TestAReplacedCommandFailsWithOneLine(t *testing.T) {
 	for _, r := range replacements {
 		for name := range strings.FieldsSeq(r.commands) {

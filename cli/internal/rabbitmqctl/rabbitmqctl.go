@@ -111,6 +111,9 @@ func Run(ctx context.Context, name string, args []string, in io.Reader, out, err
 	if err != nil {
 		return refuse(errOut, name, command, args, err)
 	}
+	if len(rest) == 0 || rest[0] != command.name { // An option has taken the command's name as its value.
+		return refuse(errOut, name, command, args, fail(exitUsage, "the option before %s needs a value.", command.name))
+	}
 	if options["help"] != "" {
 		command.printHelp(out, name)
 		return exit.OK
