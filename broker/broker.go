@@ -26,6 +26,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/watchdog"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -123,6 +124,9 @@ func (b *Broker) HTTPSAddr() net.Addr { return b.listeners.Addr(listeners.HTTPS)
 func (b *Broker) Condition() string {
 	if err := b.life.Readiness(); err != nil {
 		return "clients have to wait: " + err.Error()
+	}
+	if state := b.management.Clients(); state != httpapi.ClientsServed {
+		return "the AMQP ports are closed: an operator has " + string(state) + " the clients"
 	}
 	if reason := b.alarms.Reason(); reason != "" {
 		return "publishers are blocked: " + reason

@@ -126,6 +126,9 @@ func checkPorts(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if x.isStopped(ctx) { // The closed ports are not listed, so the check would pass.
+		return errStopped
+	}
 	var reached, missed []string
 	for _, l := range listeners {
 		host := l.Interface

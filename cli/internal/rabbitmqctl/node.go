@@ -163,6 +163,9 @@ func (x *ctl) adjust(ctx context.Context, to httpapi.Settings) error {
 	return x.control(ctx, http.MethodPut, "settings", to)
 }
 
+// errStopped is returned by the commands that fail after stop_app.
+var errStopped = fail(exitUsage, "this command requires the 'rabbit' app to be running on the target node. Start it with 'rabbitmqctl start_app'.")
+
 // isStopped reports whether stop_app is in force.
 func (x *ctl) isStopped(ctx context.Context) bool {
 	var state httpapi.Clients
@@ -199,7 +202,7 @@ func resumeListeners(ctx context.Context, x *ctl, _ []string) error {
 
 func (x *ctl) setListeners(ctx context.Context, state httpapi.Clients) error {
 	if x.isStopped(ctx) {
-		return fail(exitUsage, "this command requires the 'rabbit' app to be running on the target node. Start it with 'rabbitmqctl start_app'.")
+		return errStopped
 	}
 	return x.adjust(ctx, httpapi.Settings{Clients: state})
 }

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
@@ -73,6 +74,7 @@ func TestClientsAreSuspendedStoppedAndServedAgain(t *testing.T) {
 	}
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
 	run(t, "rabbitmqctl node_health_check").Want(t, exitFailed, "start_app")
+	run(t, "rabbitmq-diagnostics check_port_connectivity").Want(t, exitUsage, "start_app")
 	run(t, "rabbitmqctl resume_listeners").Want(t, exitUsage, "start_app")
 	run(t, "rabbitmqctl start_app").Want(t, exit.OK)
 	dial(t, s.AMQP)
@@ -131,6 +133,19 @@ func TestOneOfSeveralBrokersIsStoppedOnlyByName(t *testing.T) {
 	dial(t, amqpURL)
 	run(t, "rabbitmqctl stop_app -n rabbit@b1").Want(t, exit.OK)
 	run(t, "rabbitmq-diagnostics check_running").Want(t, exitUnavailable)
+}
+
+func TestTheStatusForSystemdShowsClosedPorts(t *testing.T) {
+	b, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = b.Stop(t.Context()) }()
+	t.Setenv("MIRRORMQ_API", "http://"+b.HTTPAddr().String())
+	run(t, "rabbitmqctl stop_app").Want(t, exit.OK)
+	if got := b.Condition(); !strings.Contains(got, "ports are closed") {
+		t.Errorf("the status after stop_app is %q, want it to say that the ports are closed", got)
+	}
 }
 
 func TestOnlyAdministratorsControlTheBroker(t *testing.T) {
