@@ -215,7 +215,7 @@ func (x *ctl) changePlugins(p *pluginSet, names []string, done string) error {
 		lines = append(lines, fmt.Sprintf("set %d plugins.", len(after)), "Offline change; changes will take effect at broker restart.")
 	case len(started) > 0:
 		lines = append(lines, fmt.Sprintf("started %d plugins.", len(started)))
-	case len(stopped) > 0:
+	case len(onlyBuiltIn(stopped)) > 0:
 		lines = append(lines, "These plugins are built in, and keep working.")
 	default:
 		lines = append(lines, "nothing to do.")

@@ -49,6 +49,10 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
 	run(t, "rabbitmq-plugins enable rabbitmq_shovel").Want(t, exitUnavailable, "does not have rabbitmq_shovel")
+	run(t, "rabbitmq-plugins enable --offline rabbitmq_shovel").Want(t, exit.OK)
+	if r := run(t, "rabbitmq-plugins disable rabbitmq_shovel"); !strings.Contains(r.Stdout, "nothing to do") {
+		t.Errorf("disable printed %+v, want nothing to do for a plugin that never ran", r)
+	}
 	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {
 		t.Errorf("enable printed %+v, want it to ask for a restart", r)
 	}
