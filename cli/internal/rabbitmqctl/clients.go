@@ -123,7 +123,7 @@ func (x *ctl) closeConnections(ctx context.Context, reason string, selected func
 func closeConnection(ctx context.Context, x *ctl, args []string) error {
 	x.say("Closing connection %s, reason: %s...", args[0], args[1])
 	closed, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("pid").Str == args[0] || c.Get("name").Str == args[0] })
-	if err == nil && closed == 0 {
+	if err == nil && closed == 0 && !strings.HasPrefix(args[0], "<") { // As in RabbitMQ, the pid of a closed connection is no error.
 		return fail(exitUnavailable, "there is no connection %s: see rabbitmqctl list_connections pid name", args[0])
 	}
 	return err
