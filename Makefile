@@ -116,6 +116,13 @@ apitools: build ## run RabbitMQ's management tools against RabbitMQ and our brok
 provisioning: build ## apply Ansible's and Puppet's modules twice, to RabbitMQ and our broker (Debian, root; PLAY=short for a part)
 	BINARY=./$(BINARY) internal/systemtest/provisioning/run $(filter short,$(PLAY))
 
+.PHONY: rabbitmqctl rabbitmqctl-short
+rabbitmqctl: build ## call every command of RabbitMQ's tools on RabbitMQ and on our broker, and compare
+	$(GOTEST) -count=1 -v -timeout 30m ./internal/systemtest/rabbitmqctl -binary $(CURDIR)/$(BINARY)
+
+rabbitmqctl-short: build ## the same for a dozen calls
+	$(GOTEST) -count=1 -v -short ./internal/systemtest/rabbitmqctl -binary $(CURDIR)/$(BINARY)
+
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
 	$(GOTEST) -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 

@@ -73,6 +73,15 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
+// Tool returns a command that runs one of RabbitMQ's tools, such as rabbitmqctl, against a node.
+func (RabbitMQ) Tool(ctx context.Context, c Config, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, name), args...)
+	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
+	// One scheduler that doesn't spin saves CPU time.
+	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}")
+	return cmd
+}
+
 // rabbitNode returns the Erlang name of the node with the given AMQP port.
 func rabbitNode(amqpPort int) string { return fmt.Sprintf("bench%d@localhost", amqpPort) }
 
@@ -135,8 +144,7 @@ func greeted(ctx context.Context, port int) error {
 // formed waits until the first node sees all nodes online. The other nodes join that node when they
 // start for the first time. StartCluster makes sure that the first node is running by then.
 func (RabbitMQ) formed(ctx context.Context, all []Config) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, "rabbitmqctl"), "-q", "await_online_nodes", strconv.Itoa(len(all)))
-	cmd.Env = append(os.Environ(), rabbitEnvironment(all[0])...)
+	cmd := RabbitMQ{}.Tool(ctx, all[0], "rabbitmqctl", "-q", "await_online_nodes", strconv.Itoa(len(all)))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("rabbitmqctl await_online_nodes: %w: %s", err, out)
 	}

@@ -1,0 +1,71 @@
+package rabbitmqctl
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// call is a line of calls.txt.
+type call struct {
+	line  string
+	short bool // the short form makes this call too
+}
+
+// linesOf returns the lines of a file, without the empty ones.
+func linesOf(t *testing.T, path string) []string {
+	text, err := os.ReadFile(path)
+	must(t, err)
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' })
+}
+
+func readCalls(t *testing.T) (calls []call) {
+	for _, line := range linesOf(t, "calls.txt") {
+		if line, short := strings.CutPrefix(line, "* "); !strings.HasPrefix(line, "#") {
+			calls = append(calls, call{line, short})
+		}
+	}
+	return calls
+}
+
+// readDifferences returns the parts that differ, such as "exit,out", by call.
+func readDifferences(t *testing.T) map[string]string {
+	differences := make(map[string]string)
+	for _, line := range linesOf(t, "differences.txt") {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		parts, call, _ := strings.Cut(line, " ")
+		differences[strings.TrimSpace(call)] = parts
+	}
+	return differences
+}
+
+func TestEachDifferenceHasACallAndAReason(t *testing.T) {
+	made := make(map[string]bool)
+	for _, c := range readCalls(t) {
+		if made[c.line] {
+			t.Errorf("calls.txt has %q twice, want each call once: vary an option", c.line)
+		}
+		made[c.line] = true
+	}
+	for line := range readDifferences(t) {
+		if !made[line] {
+			t.Errorf("differences.txt has %q, which calls.txt lacks", line)
+		}
+	}
+	text, err := os.ReadFile("differences.txt")
+	must(t, err)
+	for block := range strings.SplitSeq(string(text), "\n\n") {
+		if !strings.HasPrefix(block, "# ") {
+			t.Errorf("want a reason above these differences:\n%s", block)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
