@@ -120,7 +120,7 @@ provisioning: build ## apply Ansible's and Puppet's modules twice, to RabbitMQ a
 rabbitmqctl: build ## call every command of RabbitMQ's tools on RabbitMQ and on our broker, and compare
 	$(GOTEST) -count=1 -v -timeout 30m ./internal/systemtest/rabbitmqctl -binary $(CURDIR)/$(BINARY)
 
-rabbitmqctl-short: build ## the same for a dozen calls
+rabbitmqctl-short: build ## the same for eight calls
 	$(GOTEST) -count=1 -v -short ./internal/systemtest/rabbitmqctl -binary $(CURDIR)/$(BINARY)
 
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
