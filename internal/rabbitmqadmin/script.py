@@ -68,6 +68,11 @@ def complete(given):
     options = {o["key"]: o["default"] for o in TABLES["options"]}
     options.update(read_config(given))
     options.update(given)
+    for key in (o["key"] for o in TABLES["options"] if o["sets"] and options[o["key"]]):
+        on = configparser.ConfigParser.BOOLEAN_STATES.get(options[key].lower())
+        if on is None:  # If "ssl = True # comment" counted as off, the password would travel without TLS.
+            refuse("%s in the configuration file must be True or False, with nothing after it" % key)
+        options[key] = str(on)
     if options["base_uri"]:
         try:
             url = urllib.parse.urlsplit(options["base_uri"])
@@ -83,7 +88,7 @@ def complete(given):
         if not options[key].isdecimal() or not 0 < int(options[key]) < 65536:
             refuse('%s must be a number from 1 to 65535, not "%s"' % (key, options[key]))
     for key in ("ssl", "ssl_insecure", "ssl_disable_hostname_verification"):
-        options[key] = options[key].lower() in ("true", "yes", "on", "1")
+        options[key] = options[key] == "True"
     return options
 
 

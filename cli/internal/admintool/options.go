@@ -19,9 +19,27 @@ import (
 // options holds the values of options, by rabbitmqadmin.Option.Key.
 type options map[string]string
 
-// on reports whether a switch is on. The configuration file has several spellings for that.
-func (o options) on(key string) bool {
-	return slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(o[key]))
+// on reports whether a switch is on. REQUIRES: normalizeSwitches has accepted the options.
+func (o options) on(key string) bool { return o[key] == rabbitmqadmin.On }
+
+// normalizeSwitches turns the spellings in a configuration file into On and Off. It refuses other
+// values: if "ssl = True # comment" counted as off, the password would travel without TLS.
+func (o options) normalizeSwitches() error {
+	for _, option := range rabbitmqadmin.Options {
+		if option.Sets == "" {
+			continue
+		}
+		switch strings.ToLower(o[option.Key]) {
+		case "":
+		case "true", "yes", "on", "1":
+			o[option.Key] = rabbitmqadmin.On
+		case "false", "no", "off", "0":
+			o[option.Key] = rabbitmqadmin.Off
+		default:
+			return rabbitmqadmin.Usagef("%s in the configuration file must be True or False, with nothing after it", option.Key)
+		}
+	}
+	return nil
 }
 
 // number returns the value of a port or a timeout.
@@ -108,6 +126,9 @@ func complete(given options) (options, error) {
 	}
 	maps.Copy(o, section)
 	maps.Copy(o, given)
+	if err := o.normalizeSwitches(); err != nil {
+		return nil, err
+	}
 	if o["base_uri"] == "" {
 		return o, nil
 	}
