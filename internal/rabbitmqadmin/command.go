@@ -64,13 +64,15 @@ type execution struct {
 	api  API
 	out  strings.Builder
 	file []byte
+	// rescued is printed although the command fails.
+	rescued string
 }
 
 // Run executes a command. It sends at most one request.
 func Run(c Command, api API) Result {
 	x := &execution{Command: c, api: api}
 	if err := x.run(); err != nil {
-		return Result{Error: Describe(err)}
+		return Result{Output: x.rescued, Error: Describe(err)}
 	}
 	return Result{Output: x.out.String(), File: x.file}
 }
@@ -269,7 +271,11 @@ func (x *execution) get(args []string) error {
 		return err
 	}
 	if !toFile {
-		return x.print(response, nil, "")
+		if err := x.print(response, nil, ""); err != nil {
+			x.rescued = string(response) + "\n" // The queue may no longer hold these messages.
+			return fmt.Errorf("the messages were printed as raw_json instead: %w", err)
+		}
+		return nil
 	}
 	message := gjson.GetBytes(response, "0")
 	if !message.Exists() {

@@ -17,9 +17,11 @@ import (
 
 var formats = []string{"table", "tsv", "long", "kvp", "bash", "raw_json", "pretty_json"}
 
-// maxOutput limits the bytes of a formatted list. Padding can make a list much larger than its JSON,
-// and the broker holds the script's output in memory.
+// maxOutput limits the bytes of a formatted list. Padding and the names of nested columns can make a
+// list much larger than its JSON, and the broker holds the script's output in memory.
 const maxOutput = 64 << 20
+
+var errTooLarge = fmt.Errorf("the output is larger than %d MiB: ask for less, or use --format raw_json", maxOutput>>20)
 
 func (x *execution) format() string { return cmp.Or(x.Options["format"], "table") }
 
@@ -53,10 +55,12 @@ func (x *execution) print(list []byte, columns []string, whole string) error {
 		depth = max(depth, strings.Count(column, ".")+1)
 	}
 	var rows []row
-	all := row{}
+	all, room := row{}, maxOutput
 	for _, object := range gjson.ParseBytes(list).Array() {
 		r := row{}
-		r.add("", object, depth, whole)
+		if room = r.add("", object, depth, whole, room); room < 0 {
+			return errTooLarge
+		}
 		rows = append(rows, r)
 		maps.Copy(all, r)
 	}
@@ -97,17 +101,20 @@ func compareColumns(a, b string) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b))
 }
 
-// add adds an object's fields as cells. A nested field gets a column such as "a.b".
-func (r row) add(prefix string, object gjson.Result, depth int, whole string) {
+// add adds an object's fields as cells. A nested field gets a column such as "a.b". The prefixes
+// may take up to room bytes. It returns the room that is left, and stops when that is negative.
+func (r row) add(prefix string, object gjson.Result, depth int, whole string, room int) int {
 	object.ForEach(func(key, value gjson.Result) bool {
+		room -= len(prefix)
 		switch {
 		case !value.IsObject() || whole != "" && key.Str == whole:
 			r[prefix+key.Str] = cell(value)
 		case depth > 1:
-			r.add(prefix+key.Str+".", value, depth-1, whole)
+			room = r.add(prefix+key.Str+".", value, depth-1, whole, room)
 		}
-		return true
+		return room >= 0
 	})
+	return room
 }
 
 // cell formats a value as v1 does, which spells values as Python does.
@@ -200,7 +207,7 @@ func (x *execution) printRows(columns []string, rows []row) error {
 	x.out.WriteString(l.head)
 	for _, r := range rows {
 		if x.out.WriteString(l.line(r)); x.out.Len() > maxOutput {
-			return fmt.Errorf("the output is larger than %d MiB: name fewer columns, or use --format raw_json", maxOutput>>20)
+			return errTooLarge
 		}
 	}
 	x.out.WriteString(l.foot)

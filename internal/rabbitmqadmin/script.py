@@ -164,6 +164,7 @@ def main():
     if hasattr(signal, "SIGPIPE"):  # End quietly in a pipe such as "| head".
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if result["error"]:
+        sys.stdout.buffer.write(result["output"].encode())
         sys.exit(result["error"][:-1])
     if path:  # Definitions hold password hashes, so only the owner may read a new file.
         with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
