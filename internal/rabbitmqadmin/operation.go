@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // listing is an object type of list or show.
@@ -97,6 +98,8 @@ func (o *operation) parse(args []string) (fields, error) {
 		switch {
 		case !found:
 			return nil, Usagef("Argument %q not in the name=value format", arg)
+		case !utf8.ValidString(arg): // JSON would silently replace the invalid bytes.
+			return nil, Usagef("an argument is not valid UTF-8: pass a binary payload on standard input")
 		case !slices.Contains(known, name):
 			return nil, Usagef("Argument %q is not recognised", name)
 		}

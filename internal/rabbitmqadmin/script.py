@@ -147,6 +147,14 @@ def output_path(words):
     return paths[-1] if words[0] == "get" and paths else ""
 
 
+def as_text(word):
+    """Returns an argument as Unicode, in any locale. The broker would replace invalid bytes silently."""
+    try:
+        return word.encode(errors="surrogateescape").decode()
+    except UnicodeError:
+        refuse("an argument is not valid UTF-8: pass a binary payload on standard input")
+
+
 def main():
     given, words = parse_command_line()
     for key in ("help", "version", "bash_completion"):
@@ -160,7 +168,8 @@ def main():
     if path and (os.path.isdir(path) or not os.path.isdir(os.path.dirname(path) or ".")):
         fail("%s: name a file in a directory that exists" % path)
     sent = {key: options.get(key, "") for key in SENT}
-    result = run(options, {"words": words, "options": sent, "input": base64.b64encode(read_input(words)).decode()})
+    data = base64.b64encode(read_input(words)).decode()
+    result = run(options, {"words": [as_text(word) for word in words], "options": sent, "input": data})
     if hasattr(signal, "SIGPIPE"):  # End quietly in a pipe such as "| head".
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if result["error"]:

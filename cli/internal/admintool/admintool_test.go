@@ -93,6 +93,7 @@ func TestBothFrontEndsCarryFilesAndKeepPermissions(t *testing.T) {
 			admin("", "-c", config, "--user=app", "--pass", "secret", "export", file).Want(t, 1, "*** Access refused: /api/definitions\n")
 			admin("", "-c", config, "-U", "http://guest:wrong@"+host, "list", "users").Want(t, 1, "*** Access refused: /api/")
 			admin("", "-c", save(t, "[default]\npassword secret\n"), "list", "users").Want(t, 1, "file:2: expected [section]")
+			admin("", "-c", config, "publish", "routing_key=q", "payload=\xff").Want(t, 1, "not valid UTF-8")
 			admin("", "-c", save(t, "[default]\nssl = True # on\n"), "-U", "http://"+host, "list", "users").Want(t, 1, "ssl in the configuration file must be")
 			admin("", "-c", save(t, "[default]\nverbose = no\n"), "-U", "http://"+host, "list", "policies").Want(t, 0).WantOut(t, "")
 		})
