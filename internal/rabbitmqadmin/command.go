@@ -80,7 +80,7 @@ func Run(c Command, api API) Result {
 func (x *execution) run() error {
 	switch {
 	case len(x.Words) == 0:
-		return Usagef("Action not specified")
+		return Usagef("name a subcommand: see rabbitmqadmin help subcommands")
 	case len(x.Words) > maxWords:
 		return Usagef("%d arguments are too many: the limit is %d", len(x.Words), maxWords)
 	}
@@ -102,12 +102,12 @@ func (x *execution) run() error {
 	case "help":
 		text, known := helpTexts()[strings.Join(args, " ")]
 		if !known {
-			return Usagef("help topic must be one of:\n  subcommands\n  config")
+			return Usagef("use help, help subcommands or help config")
 		}
 		x.out.WriteString(text)
 		return nil
 	default:
-		return Usagef("Action %s not understood", verb)
+		return Usagef("unknown subcommand %q: see rabbitmqadmin help subcommands", verb)
 	}
 }
 
@@ -151,13 +151,17 @@ func (x *execution) inVhost(path string) string {
 	return path
 }
 
+func unknownKind(verb, noun string) error {
+	return Usagef("can't %s %q: see rabbitmqadmin help subcommands", verb, noun)
+}
+
 func (x *execution) list(verb string, args []string) error {
 	if len(args) == 0 {
-		return Usagef("Type not specified")
+		return Usagef("%s needs a kind of object: see rabbitmqadmin help subcommands", verb)
 	}
 	i := slices.IndexFunc(listings, func(l listing) bool { return l.verb == verb && l.noun == args[0] })
 	if i < 0 {
-		return Usagef("Don't know how to %s %s", verb, args[0])
+		return unknownKind(verb, args[0])
 	}
 	l, columns := listings[i], args[1:]
 	if len(columns) == 0 && x.Options["depth"] == "" && !strings.HasSuffix(x.Options["format"], "json") {
@@ -194,7 +198,7 @@ func (x *execution) list(verb string, args []string) error {
 func (x *execution) prepare(verb, noun string, args []string) (*operation, fields, error) {
 	i := slices.IndexFunc(operations, func(o operation) bool { return o.verb == verb && o.noun == noun })
 	if i < 0 {
-		return nil, nil, Usagef("Type %s not recognised", noun)
+		return nil, nil, unknownKind(verb, noun)
 	}
 	f, err := operations[i].parse(args)
 	if err != nil {
@@ -223,7 +227,7 @@ func (x *execution) perform(o *operation, f fields) ([]byte, error) {
 
 func (x *execution) change(verb string, args []string) error {
 	if len(args) == 0 {
-		return Usagef("Type not specified")
+		return Usagef("%s needs a kind of object: see rabbitmqadmin help subcommands", verb)
 	}
 	o, f, err := x.prepare(verb, args[0], args[1:])
 	if err != nil {
@@ -264,7 +268,7 @@ func (x *execution) get(args []string) error {
 	}
 	toFile := f["payload_file"] != ""
 	if count, _ := strconv.Atoi(f["count"]); toFile && count != 1 {
-		return Usagef("Cannot get multiple messages using payload_file")
+		return Usagef("payload_file holds one message, so count must be 1")
 	}
 	response, err := x.perform(o, f)
 	if err != nil {
@@ -292,7 +296,7 @@ func (x *execution) get(args []string) error {
 
 func (x *execution) definitions(verb string, args []string) (err error) {
 	if len(args) != 1 {
-		return Usagef("Exactly one argument required")
+		return Usagef("%s takes the name of one file", verb)
 	}
 	path, host := x.inVhost("definitions"), x.Options["hostname"]
 	if verb == "export" {
@@ -301,7 +305,7 @@ func (x *execution) definitions(verb string, args []string) (err error) {
 		return err
 	}
 	_, err = x.send(http.MethodPost, path, x.Input)
-	// Scripts match this line, so the host and the file keep the swapped places that they have in v1.
-	x.say(`Uploaded definitions from "` + host + `" to ` + args[0] + `. The import process may take some time. Consult server logs to track progress.`)
+	// Scripts may match this line, so the host and the file keep the swapped places that they have in v1.
+	x.say(`Uploaded definitions from "` + host + `" to ` + args[0] + ".")
 	return err
 }

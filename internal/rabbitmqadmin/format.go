@@ -29,7 +29,7 @@ func (x *execution) depth() (int, error) { return strconv.Atoi(cmp.Or(x.Options[
 
 func (x *execution) checkFormat() error {
 	if !slices.Contains(formats, x.format()) {
-		return Usagef("Format %s not recognised: use one of %s", x.format(), strings.Join(formats, ", "))
+		return Usagef("unknown format %q: use one of %s", x.format(), strings.Join(formats, ", "))
 	}
 	if _, err := x.depth(); err != nil {
 		return Usagef("--depth must be a number, not %q", x.Options["depth"])

@@ -97,18 +97,18 @@ func (o *operation) parse(args []string) (fields, error) {
 		name, value, found := strings.Cut(arg, "=")
 		switch {
 		case !found:
-			return nil, Usagef("Argument %q not in the name=value format", arg)
+			return nil, Usagef("expected name=value, not %q", arg)
 		case !utf8.ValidString(arg): // JSON would silently replace the invalid bytes.
 			return nil, Usagef("an argument is not valid UTF-8: pass a binary payload on standard input")
 		case !slices.Contains(known, name):
-			return nil, Usagef("Argument %q is not recognised", name)
+			return nil, Usagef("unknown argument %q: use %s", name, o.usage())
 		}
 		f[name] = value
 	}
 	for _, required := range strings.Fields(o.required) {
 		names := strings.Split(required, "|")
 		if !slices.ContainsFunc(names, func(name string) bool { _, given := f[name]; return given }) {
-			return nil, Usagef(`mandatory argument "%s" is required`, strings.Join(names, `" or "`))
+			return nil, Usagef(`the argument "%s" is missing`, strings.Join(names, `" or "`))
 		}
 	}
 	return f, nil
@@ -122,7 +122,7 @@ func (o *operation) pathFor(f fields) (string, error) {
 		switch value := f[name]; {
 		case !variable:
 		case value == "":
-			return "", Usagef("Argument %q is empty", name)
+			return "", Usagef("the argument %q is empty", name)
 		case name != "destination_type":
 			segments[i] = escape(value)
 		case value[0] == 'q' || value[0] == 'e':
@@ -142,7 +142,7 @@ func (o *operation) bodyFor(f fields) ([]byte, error) {
 		if slices.Contains(jsonFields, name) {
 			var raw json.RawMessage
 			if err := json.Unmarshal([]byte(value), &raw); err != nil {
-				return nil, Usagef("Could not parse JSON in %q: %v", name, err)
+				return nil, Usagef("the argument %q is not JSON: %v", name, err)
 			}
 			body[name] = raw
 		}
@@ -150,7 +150,7 @@ func (o *operation) bodyFor(f fields) ([]byte, error) {
 	if kind, given := f["queue_type"]; given {
 		var arguments map[string]json.RawMessage
 		if json.Unmarshal([]byte(f["arguments"]), &arguments) != nil || arguments == nil {
-			return nil, Usagef(`Argument "arguments" must be a JSON object`)
+			return nil, Usagef(`the argument "arguments" must be a JSON object`)
 		}
 		arguments["x-queue-type"], _ = json.Marshal(kind) // A string can always be encoded.
 		body["arguments"] = arguments

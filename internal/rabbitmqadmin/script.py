@@ -51,7 +51,7 @@ def read_config(given):
         text = text.decode("utf-16" if text[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
         config.read_string("\n".join(line.strip() for line in text.splitlines()))
     except (OSError, UnicodeError) as error:
-        refuse("Could not read config file '%s': %s" % (path, error))
+        refuse("can't read the configuration file %s: %s" % (path, error))
     except configparser.ParsingError as error:  # Its text quotes the line, which may hold a password.
         line = getattr(error, "lineno", None) or error.errors[0][0]
         refuse("%s:%d: expected [section], or key = value below a section" % (path, line))
@@ -59,7 +59,7 @@ def read_config(given):
     if config.has_section(section):
         return {key: value.replace("%%", "%") for key, value in config.items(section)}
     if section != "default":
-        refuse("Could not read section '%s' in config file '%s'" % (section, path))
+        refuse("%s has no section [%s]" % (path, section))
     return {}
 
 
@@ -161,7 +161,7 @@ def main():
         if key in given:
             return sys.stdout.write(TABLES["notices"][key])
     if not words:
-        refuse("Action not specified")
+        refuse("name a subcommand: see rabbitmqadmin help subcommands")
     if words[0] == "help" and " ".join(words[1:]) in TABLES["help"]:
         return sys.stdout.write(TABLES["help"][" ".join(words[1:])])
     options, path = complete(given), output_path(words)

@@ -100,7 +100,7 @@ func TestBothFrontEndsCarryFilesAndKeepPermissions(t *testing.T) {
 	}
 }
 
-// The expected output comes from the tool of RabbitMQ 3.10.
+// The expected standard output comes from the tool of RabbitMQ 3.10.
 func TestCommandsPrintAsRabbitMQsTool(t *testing.T) {
 	_, config := start(t)
 	rule := "\n" + strings.Repeat("-", 80) + "\n\n"
@@ -117,14 +117,14 @@ func TestCommandsPrintAsRabbitMQsTool(t *testing.T) {
 		{"list policies -f tsv", "vhost\tname\tapply-to\tdefinition\tpattern\tpriority\n/\tp\tall\t{\"dead-letter-exchange\": \"<\\u00e9>\"}\tx\t0\n", ""},
 		{"purge queue name=orders", "queue purged\n", ""},
 		{"delete queue name=none", "", "*** Not found: /api/queues/%2F/none\n"},
-		{"declare queue", "", `ERROR: mandatory argument "name" is required`},
-		{"declare queue name=", "", `Argument "name" is empty`},
-		{"declare queue name=q size=1", "", `Argument "size" is not recognised`},
-		{"declare queue name=q arguments={", "", `Could not parse JSON in "arguments"`},
-		{"get queue=orders -f xml", "", "Format xml not recognised"},
-		{"list things", "", "Don't know how to list things"},
+		{"declare queue", "", `ERROR: the argument "name" is missing`},
+		{"declare queue name=", "", `the argument "name" is empty`},
+		{"declare queue name=q size=1", "", `unknown argument "size"`},
+		{"declare queue name=q arguments={", "", `"arguments" is not JSON`},
+		{"get queue=orders -f xml", "", `unknown format "xml"`},
+		{"list things", "", `can't list "things"`},
 		{"list users --ssl-c x", "", "ambiguous option: --ssl-c"},
-		{"list users -N other", "", "Could not read section 'other'"},
+		{"list users -N other", "", "has no section [other]"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			got := program(t)("", append(strings.Fields(c.line), "-c", config)...)

@@ -167,7 +167,7 @@ func readConfig(given options) (options, error) {
 		err = savedtext.Check(text)
 	}
 	if err != nil {
-		return nil, rabbitmqadmin.Usagef("Could not read config file '%s': %v", path, err)
+		return nil, rabbitmqadmin.Usagef("can't read the configuration file %s: %v", path, err)
 	}
 	sections, err := parseSections(path, string(text))
 	if err != nil {
@@ -178,7 +178,7 @@ func readConfig(given options) (options, error) {
 		if name == "default" {
 			return nil, nil
 		}
-		return nil, rabbitmqadmin.Usagef("Could not read section '%s' in config file '%s'", name, path)
+		return nil, rabbitmqadmin.Usagef("%s has no section [%s]", path, name)
 	}
 	merged := options{}
 	maps.Copy(merged, sections["DEFAULT"]) // Every section inherits from this one.
