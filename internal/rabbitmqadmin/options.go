@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -110,8 +111,8 @@ func helpTexts() map[string]string {
 var script string
 
 // Script returns the Python front end, with the options and help texts filled in.
-func Script() string {
+var Script = sync.OnceValue(func() string {
 	// JSON that holds only strings, lists and objects is also a Python literal. Encoding can't fail.
 	tables, _ := json.MarshalIndent(map[string]any{"options": Options, "notices": Notices(), "help": helpTexts()}, "", " ")
 	return strings.Replace(script, "TABLES = {}", "TABLES = "+string(tables), 1)
-}
+})

@@ -6,15 +6,19 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"strconv"
 
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
 )
 
-// serveScript serves the rabbitmqadmin script. It needs no login, as in RabbitMQ.
+// serveScript serves the rabbitmqadmin script. It needs no login, as in RabbitMQ. Users run the
+// script, so it must hold nothing from the request.
 func serveScript(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = io.WriteString(w, rabbitmqadmin.Script()) // An error means that the client is gone.
+	script := rabbitmqadmin.Script()
+	w.Header().Set("Content-Length", strconv.Itoa(len(script))) // The length lets any client detect a truncated download.
+	_, _ = io.WriteString(w, script)                            // An error means that the client is gone.
 }
 
 // withScriptRoute adds the route on which the script runs its commands. A command's request goes to

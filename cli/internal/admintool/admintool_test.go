@@ -42,6 +42,9 @@ func download(t *testing.T, host string) frontEnd {
 	if err != nil || response.StatusCode != http.StatusOK {
 		t.Fatalf("download: %s, %v; want status 200", response.Status, err)
 	}
+	if response.ContentLength != int64(len(text)) {
+		t.Errorf("Content-Length is %d, want %d", response.ContentLength, len(text))
+	}
 	path := save(t, string(text))
 	return func(stdin string, args ...string) clitest.Result {
 		var stdout, stderr strings.Builder
