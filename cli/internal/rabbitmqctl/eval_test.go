@@ -1,6 +1,8 @@
 package rabbitmqctl
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -41,4 +43,13 @@ func TestEvalRefusesOtherExpressionsInOneLine(t *testing.T) {
 			t.Errorf("eval %q printed %q, want one line without the password", expression, r.Stderr)
 		}
 	}
+}
+
+// Puppet resets a password if the answer is "refused".
+func TestEvalFailsIfTheBrokerDidNotCheckThePassword(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) }))
+	defer server.Close()
+	t.Setenv("MIRRORMQ_API", server.URL)
+	clitest.Run(t, "", "rabbitmqctl", "eval", `rabbit_access_control:check_user_pass_login(<<"app">>, <<"secret">>).`).
+		Want(t, exitUnavailable, "can't check the password").WantOut(t, "")
 }

@@ -120,8 +120,11 @@ func (x *ctl) checkPassword(ctx context.Context, user, password string) (bool, e
 	}
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(answer.Body)
+	kind, reason := api.ReasonOf(text, answer.Status)
+	if answer.StatusCode == http.StatusTooManyRequests || answer.StatusCode >= http.StatusInternalServerError {
+		return false, fail(exitUnavailable, "can't check the password: %s", reason)
+	}
 	// not_authorised means that the password is right, but the user lacks a tag for the API.
-	kind, _ := api.ReasonOf(text, "")
 	return answer.StatusCode == http.StatusOK || kind == "not_authorised", err
 }
 
