@@ -42,7 +42,7 @@ func ReadPlugins(path string) (plugins []Setting, _ error) {
 	}
 	list, err := parseList(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; write the plugins like this: [rabbitmq_management,rabbitmq_prometheus].", path, err)
+		return nil, fmt.Errorf("%s: %w; write \"[rabbitmq_management,rabbitmq_prometheus].\", for example", path, err)
 	}
 	for _, item := range list {
 		plugins = append(plugins, Setting{File: path, Line: item.line, Key: item.text})
