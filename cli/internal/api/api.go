@@ -257,6 +257,23 @@ func (a *Client) DoRaw(ctx context.Context, method, path string, sent io.Reader,
 	if err != nil {
 		return err
 	}
+	return a.receive(path, answer, v)
+}
+
+// GetPartial is like Get, but also returns the brokers whose data is missing because they did not answer.
+func (a *Client) GetPartial(ctx context.Context, path string, v any) (missing []string, _ error) {
+	answer, err := a.Send(ctx, http.MethodGet, path, nil, 0)
+	if err != nil {
+		return nil, err
+	}
+	if list := answer.Header.Get("X-Missing-Brokers"); list != "" {
+		missing = strings.Split(list, ", ")
+	}
+	return missing, a.receive(path, answer, v)
+}
+
+// receive decodes the response body, if any, into v, and closes it.
+func (a *Client) receive(path string, answer *http.Response, v any) error {
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(answer.Body, MaxAnswer))
 	if err != nil {

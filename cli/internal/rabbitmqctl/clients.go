@@ -3,10 +3,12 @@ package rabbitmqctl
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,10 +49,13 @@ func pidOf(broker, name string) func(gjson.Result) string {
 	}
 }
 
-func (x *ctl) connections(ctx context.Context) ([]gjson.Result, error) {
-	items, err := x.fetch(ctx, "connections")
+// connections returns the cluster's connections, and the brokers that did not answer.
+func (x *ctl) connections(ctx context.Context) (items []gjson.Result, missing []string, err error) {
+	var raw json.RawMessage
+	missing, err = x.api.GetPartial(ctx, "connections", &raw)
+	items = gjson.ParseBytes(raw).Array()
 	derive(items, "pid", pidOf("node", "name"))
-	return items, err
+	return items, missing, err
 }
 
 func listConnections(ctx context.Context, x *ctl, args []string) error {
@@ -59,7 +64,7 @@ func listConnections(ctx context.Context, x *ctl, args []string) error {
 		return err
 	}
 	x.say("Listing connections ...")
-	items, err := x.connections(ctx)
+	items, _, err := x.connections(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,34 +100,34 @@ func listConsumers(ctx context.Context, x *ctl, args []string) error {
 	return x.write(items, columns)
 }
 
-// closeConnections closes the connections that the callback selects, and returns their number. It
-// follows --limit and --per-connection-delay.
-func (x *ctl) closeConnections(ctx context.Context, reason string, selected func(gjson.Result) bool) (closed int, err error) {
+// closeConnections closes the connections that the callback selects, and returns their number and the
+// brokers that did not answer. It follows --limit and --per-connection-delay.
+func (x *ctl) closeConnections(ctx context.Context, reason string, selected func(gjson.Result) bool) (closed int, missing []string, err error) {
 	limit, badLimit := x.number("limit", 0)
 	delay, badDelay := x.number("per-connection-delay", 0)
-	items, err := x.connections(ctx)
+	items, missing, err := x.connections(ctx)
 	if err := cmp.Or(badLimit, badDelay, err); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	for _, c := range items {
 		if !selected(c) || limit > 0 && closed == limit {
 			continue
 		}
 		if closed > 0 && base.Sleep(ctx, time.Duration(delay)*time.Millisecond) != nil {
-			return closed, ctx.Err()
+			return closed, missing, ctx.Err()
 		}
 		err := x.api.WithReason(reason).Do(ctx, http.MethodDelete, "connections/"+url.PathEscape(c.Get("name").Str), nil, nil)
 		if err != nil && !exit.IsNotFound(err) { // The client may have left meanwhile.
-			return closed, err
+			return closed, missing, asUnavailable(ctx, err)
 		}
 		closed++
 	}
-	return closed, nil
+	return closed, missing, nil
 }
 
 func closeConnection(ctx context.Context, x *ctl, args []string) error {
 	x.say("Closing connection %s, reason: %s...", args[0], args[1])
-	closed, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("pid").Str == args[0] || c.Get("name").Str == args[0] })
+	closed, _, err := x.closeConnections(ctx, args[1], func(c gjson.Result) bool { return c.Get("pid").Str == args[0] || c.Get("name").Str == args[0] })
 	if err == nil && closed == 0 && !strings.HasPrefix(args[0], "<") { // As in RabbitMQ, the pid of a closed connection is no error.
 		return fail(exitUnavailable, "there is no connection %s: see rabbitmqctl list_connections pid name", args[0])
 	}
@@ -143,9 +148,13 @@ func closeAllConnections(ctx context.Context, x *ctl, args []string) error {
 	} else {
 		x.say("Closing %s connections in vhost %s, reason: %s...", cmp.Or(strings.TrimLeft(x.options["limit"], "0"), "all"), x.vhost(), args[0])
 	}
-	closed, err := x.closeConnections(ctx, args[0], func(c gjson.Result) bool { return c.Get(field).Str == value })
+	closed, missing, err := x.closeConnections(ctx, args[0], func(c gjson.Result) bool { return c.Get(field).Str == value })
 	if err != nil {
 		return err
+	}
+	// With --global only one broker matters. Behind a load balancer, another one may have responded.
+	if len(missing) > 0 && (!x.has("global") || slices.Contains(missing, x.broker)) {
+		return fail(exitUnavailable, "closed %d connections, but got no answer in time from %s: try again", closed, strings.Join(missing, ", "))
 	}
 	return x.value(fmt.Sprintf("Closed %d connections", closed))
 }

@@ -84,6 +84,26 @@ func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {
 	run(t, "rabbitmqctl close_all_user_connections guest revoked").Want(t, exitUnavailable, "b2 does not answer")
 }
 
+func TestClosingAllConnectionsFailsIfABrokerThatMattersIsSilent(t *testing.T) {
+	for _, c := range []struct {
+		options, missing string
+		code             int
+		stderr           string
+	}{
+		{"", "b2", exitUnavailable, "from b2"},
+		{"--global", "b2", exit.OK, ""},
+		{"--global", "b2, b1", exitUnavailable, "from b2, b1"},
+	} {
+		incomplete := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Missing-Brokers", c.missing)
+			_, _ = w.Write([]byte(map[string]string{"/api/overview": `{"node":"b1"}`, "/api/connections": "[]"}[r.URL.Path]))
+		}))
+		t.Cleanup(incomplete.Close)
+		t.Setenv("MIRRORMQ_API", incomplete.URL)
+		run(t, "rabbitmqctl close_all_connections bye "+c.options).Want(t, c.code, c.stderr)
+	}
+}
+
 func TestExportedDefinitionsAreTheOnlyOutput(t *testing.T) {
 	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, map[string]string{"/api/definitions": `{"users":[]}`}))
 	run(t, "rabbitmqctl export_definitions - --formatter json").WantOut(t, `{"users":[]}`)
