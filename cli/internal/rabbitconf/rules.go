@@ -161,6 +161,8 @@ var rules = []rule{
 	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
 	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
 	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
+	{key: "management.csp.policy", why: "the broker does not send this policy", notable: true},
+	{key: "management.headers.*", why: "the broker's HTTP headers can't be changed", notable: true},
 	{key: "management.enable_uaa", why: "the page accepts passwords, and has no OAuth", risky: unless("false")},
 	{key: "management.path_prefix", why: "the page and the API are served at /", notable: true},
 	{key: "management.*", why: "the HTTP API has no such setting"},

@@ -220,6 +220,10 @@ func listener(flag string) func(*translator, Setting) {
 		if colon := strings.LastIndexByte(s.Value, ':'); colon >= 0 {
 			host, port = strings.Trim(s.Value[:colon], "[]"), s.Value[colon+1:]
 		}
+		if t.has(flag) {
+			t.warn(s, "there is one "+flag+" only, so the broker does not listen on this address")
+			return
+		}
 		t.set(flag, net.JoinHostPort(host, port), s, "")
 	}
 }
