@@ -52,8 +52,12 @@ func TranslateDirectory(dir string, given map[string]string) (Translation, error
 
 func (in *installation) variable(name string) Setting { return in.variables[name] }
 
-// path returns the path in a variable. The default is the file of the given name in the directory.
+// path returns the path in a variable. The default is the file of the given name in the directory,
+// or "" if there is no directory.
 func (in *installation) path(variable, name string) string {
+	if in.dir == "" {
+		return in.variable(variable).Value
+	}
 	return cmp.Or(in.variable(variable).Value, filepath.Join(in.dir, name))
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
 	"slices"
 	"strings"
 )
@@ -20,7 +21,37 @@ func BuiltInPlugins() (names []string) {
 	return names
 }
 
-// readPlugins returns the enabled plugins, each as the key of a setting.
+// Plugins describes the plugins that RabbitMQ's configuration enables.
+type Plugins struct {
+	Names    []string
+	Path     string // of the file enabled_plugins; "" if nothing names one
+	Override string // the place of a variable that lists the plugins instead of the file, or ""
+}
+
+// EnabledPlugins finds the plugins as TranslateDirectory does. If dir is "", only variables name files.
+func EnabledPlugins(dir string) (Plugins, error) {
+	host, err := os.Hostname()
+	if err != nil {
+		return Plugins{}, err
+	}
+	in := &installation{dir: dir, host: host}
+	_ = in.readEnvironment() // No deprecated variable is about plugins.
+	if err := in.readShellFile(); err != nil {
+		return Plugins{}, err
+	}
+	p := Plugins{Path: in.pluginsFile(), Override: in.variable("ENABLED_PLUGINS").Place()}
+	listed, err := in.readPlugins()
+	for _, s := range listed {
+		p.Names = append(p.Names, s.Key)
+	}
+	return p, err
+}
+
+func (in *installation) pluginsFile() string {
+	return in.path("ENABLED_PLUGINS_FILE", "enabled_plugins")
+}
+
+// readPlugins returns the enabled plugins, each as the key of a setting. A missing file has none.
 func (in *installation) readPlugins() (plugins []Setting, _ error) {
 	if list := in.variable("ENABLED_PLUGINS"); list.Value != "" {
 		for _, name := range strings.FieldsFunc(list.Value, func(r rune) bool { return r == ',' || r == ' ' }) {
@@ -28,12 +59,7 @@ func (in *installation) readPlugins() (plugins []Setting, _ error) {
 		}
 		return plugins, nil
 	}
-	return ReadPlugins(in.path("ENABLED_PLUGINS_FILE", "enabled_plugins"))
-}
-
-// ReadPlugins returns the plugins of a file enabled_plugins, each as the key of a setting. A missing
-// file has none.
-func ReadPlugins(path string) (plugins []Setting, _ error) {
+	path := in.pluginsFile()
 	text, err := readFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

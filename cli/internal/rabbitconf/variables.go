@@ -49,6 +49,11 @@ var (
 
 // readVariables reads the environment, and then rabbitmq-env.conf for the variables that are not set.
 func (in *installation) readVariables() error {
+	return errors.Join(in.readEnvironment(), in.readShellFile())
+}
+
+// readEnvironment reads this process's variables. It returns an error for the deprecated ones.
+func (in *installation) readEnvironment() error {
 	in.variables = make(map[string]Setting)
 	var errs []error
 	for _, pair := range slices.Sorted(slices.Values(os.Environ())) {
@@ -62,13 +67,17 @@ func (in *installation) readVariables() error {
 			in.variables[name] = Setting{File: variable, Value: value}
 		}
 	}
+	return errors.Join(errs...)
+}
+
+func (in *installation) readShellFile() error {
 	path := in.path("CONF_ENV_FILE", "rabbitmq-env.conf")
 	if text, err := readFile(path); err == nil {
 		in.parseShell(path, text)
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		errs = append(errs, err)
+		return err
 	}
-	return errors.Join(errs...)
+	return nil
 }
 
 // successor returns the line of rabbitmq.conf that replaces a deprecated variable.

@@ -1,10 +1,8 @@
 package rabbitmqctl
 
 import (
-	"cmp"
 	"context"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -48,38 +46,31 @@ func onlyBuiltIn(names []string) []string { return without(names, without(names,
 
 // pluginSet is the state of the plugins: in the file enabled_plugins, and in the broker.
 type pluginSet struct {
-	path    string   // of the file; "" if the broker does not read RabbitMQ's configuration
-	enabled []string // explicitly; without a file, those that work
-	online  bool     // a broker answered
-	working []string // the built-in plugins that work in that broker
+	path     string   // of the file; "" if the broker does not read RabbitMQ's configuration
+	override string   // the place of a variable that lists the plugins instead of the file, or ""
+	enabled  []string // explicitly; without a file, those that work
+	online   bool     // a broker answered
+	working  []string // the built-in plugins that work in that broker
 }
 
-// plugins reads the file and, except with --offline, asks the broker.
+// plugins reads the configuration and, except with --offline, asks the broker.
 func (x *ctl) plugins(ctx context.Context) (*pluginSet, error) {
 	if x.has("online") && x.has("offline") {
 		return nil, badArgument("Cannot set both online and offline")
 	}
-	p := &pluginSet{path: os.Getenv("RABBITMQ_ENABLED_PLUGINS_FILE"), working: builtInPlugins}
-	if dir := os.Getenv("MIRRORMQ_RABBITMQ_CONFIG"); dir != "" {
-		p.path = cmp.Or(p.path, filepath.Join(dir, "enabled_plugins"))
+	listed, err := rabbitconf.EnabledPlugins(os.Getenv("MIRRORMQ_RABBITMQ_CONFIG"))
+	if err != nil {
+		return nil, fail(exitBadData, "Could not read enabled plugins file: %v", err)
 	}
+	p := &pluginSet{path: listed.Path, override: listed.Override, enabled: sortedSet(listed.Names), working: builtInPlugins}
 	if !x.has("offline") {
 		if err := p.ask(ctx, x); err != nil && x.has("online") {
 			return nil, err
 		}
 	}
-	if p.path == "" {
+	if p.path == "" && p.override == "" {
 		p.enabled = p.working
-		return p, nil
 	}
-	listed, err := rabbitconf.ReadPlugins(p.path)
-	if err != nil {
-		return nil, fail(exitBadData, "Could not read enabled plugins file: %v", err)
-	}
-	for _, plugin := range listed {
-		p.enabled = append(p.enabled, plugin.Key)
-	}
-	p.enabled = sortedSet(p.enabled)
 	return p, nil
 }
 
@@ -115,6 +106,8 @@ func (p *pluginSet) save(names []string) error {
 	switch {
 	case slices.Equal(names, p.enabled):
 		return nil
+	case p.override != "":
+		return unsupported("%s lists the plugins, so the broker ignores enabled_plugins: change that list, or remove it", p.override)
 	case p.path == "":
 		return unsupported("this broker reads no enabled_plugins: choose its ports with mirrormq serve --http and --prometheus, or set MIRRORMQ_RABBITMQ_CONFIG")
 	}

@@ -44,6 +44,24 @@ func TestPluginsAreEditedWithoutABroker(t *testing.T) {
 	}
 }
 
+func TestPluginsAreFoundWhereTheBrokerFindsThem(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("MIRRORMQ_DATA", dir)
+	t.Setenv("MIRRORMQ_RABBITMQ_CONFIG", dir)
+	path := filepath.Join(dir, "mine")
+	if err := os.WriteFile(filepath.Join(dir, "rabbitmq-env.conf"), []byte("ENABLED_PLUGINS_FILE='"+path+"'\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	run(t, "rabbitmq-plugins enable rabbitmq_management").Want(t, exit.OK)
+	t.Setenv("RABBITMQ_ENABLED_PLUGINS", "rabbitmq_prometheus")
+	run(t, "rabbitmq-plugins -q list -E -m").WantOut(t, "rabbitmq_prometheus\n")
+	run(t, "rabbitmq-plugins enable rabbitmq_prometheus").Want(t, exit.OK)
+	run(t, "rabbitmq-plugins disable rabbitmq_prometheus").Want(t, exitUnavailable, "RABBITMQ_ENABLED_PLUGINS lists the plugins")
+	if text, err := os.ReadFile(path); string(text) != "[rabbitmq_management].\n" {
+		t.Errorf("the file has %q (%v), want only the first change", text, err)
+	}
+}
+
 func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
