@@ -9,6 +9,7 @@ import http.client
 import json
 import optparse
 import os
+import re
 import signal
 import ssl
 import sys
@@ -20,13 +21,21 @@ TABLES = {}
 # The broker needs only these options to run a command.
 SENT = ("hostname", "vhost", "declare_vhost", "verbose", "format", "sort", "sort_reverse", "depth")
 
+# A terminal might interpret these characters: controls, and those that change the text direction.
+CONTROL = re.compile(r"(?!\t|\r?\n)[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+
+
+def visible(text, stream):
+    """Escapes control characters if the stream is a terminal. Any client can put them in a name."""
+    return CONTROL.sub(lambda found: "\\u%04x" % ord(found.group()), text) if stream.isatty() else text
+
 
 def refuse(problem):
     sys.exit("\nERROR: %s\n\nrabbitmqadmin --help for help\n" % problem)
 
 
 def fail(problem):
-    sys.exit("*** %s\n" % problem)
+    sys.exit(visible("*** %s\n" % problem, sys.stderr))
 
 
 def parse_command_line():
@@ -172,13 +181,14 @@ def main():
     result = run(options, {"words": [as_text(word) for word in words], "options": sent, "input": data})
     if hasattr(signal, "SIGPIPE"):  # End quietly in a pipe such as "| head".
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    output = visible(result["output"], sys.stdout).encode()
     if result["error"]:
-        sys.stdout.buffer.write(result["output"].encode())
-        sys.exit(result["error"][:-1])
+        sys.stdout.buffer.write(output)
+        sys.exit(visible(result["error"][:-1], sys.stderr))
     if path:  # Definitions hold password hashes, so only the owner may read a new file.
         with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             file.write(base64.b64decode(result["file"] or ""))
-    sys.stdout.buffer.write(result["output"].encode())
+    sys.stdout.buffer.write(output)
 
 
 if __name__ == "__main__":

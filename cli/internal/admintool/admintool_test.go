@@ -11,6 +11,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,8 +28,9 @@ func program(t *testing.T) frontEnd {
 	}
 }
 
-// download fetches the script without logging in, as users do.
-func download(t *testing.T, host string) frontEnd {
+// download fetches the script without logging in, as users do. Python gets the options before the
+// script's path.
+func download(t *testing.T, host string, options ...string) frontEnd {
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
 		t.Skipf("the script needs python3: %v", err)
@@ -48,7 +51,7 @@ func download(t *testing.T, host string) frontEnd {
 	path := save(t, string(text))
 	return func(stdin string, args ...string) clitest.Result {
 		var stdout, stderr strings.Builder
-		cmd := exec.Command(string(python), append([]string{"-S", path}, args...)...)
+		cmd := exec.Command(string(python), slices.Concat([]string{"-S"}, options, []string{path}, args)...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
 		if err := cmd.Run(); err != nil && !errors.As(err, new(*exec.ExitError)) {
 			t.Fatal(err)
@@ -101,6 +104,19 @@ func TestBothFrontEndsCarryFilesAndKeepPermissions(t *testing.T) {
 			admin("", "-c", save(t, "[default]\nverbose = no\n"), "-U", "http://"+host, "list", "policies").Want(t, 0).WantOut(t, "")
 		})
 	}
+}
+
+func TestTheScriptEscapesControlCharactersOnlyOnATerminal(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("Python's pty.spawn is reliable only on Linux")
+	}
+	host, config := start(t)
+	const name = "a\x1b[2J\u009b\u202e"
+	program(t)("", "-c", config, "declare", "queue", "name="+name).Want(t, 0)
+	list := []string{"-c", config, "-qftsv", "list", "queues", "name"}
+	download(t, host)("", list...).WantOut(t, name+"\n")
+	onTerminal := download(t, host, "-c", "import pty, sys; pty.spawn([sys.executable, '-S'] + sys.argv[1:])")
+	onTerminal("", list...).WantOut(t, `a\u001b[2J\u009b\u202e`+"\r\n")
 }
 
 // The expected standard output comes from the tool of RabbitMQ 3.10.
