@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
@@ -57,8 +56,7 @@ func (x *ctl) awaitReady(ctx context.Context, gone func() bool) error {
 	}
 }
 
-// wait does not read the pid file, because the broker writes none: the data directory names the
-// broker's process.
+// wait does not need the pid file to exist, because only the image's rabbitmq-server writes one.
 func wait(ctx context.Context, x *ctl, args []string) error {
 	pid, err := x.number("pid", 0)
 	switch {
@@ -69,20 +67,15 @@ func wait(ctx context.Context, x *ctl, args []string) error {
 	case len(args) == 0 && pid == 0:
 		return fail(exitUsage, `"No pid or pidfile specified"`)
 	}
-	if err := x.awaitReady(ctx, func() bool { return pid > 0 && !isRunning(pid) }); err != nil {
+	gone := func() bool { return pid > 0 && !isRunning(pid) }
+	if len(args) > 0 {
+		gone = watchPIDFile(args[0])
+	}
+	if err := x.awaitReady(ctx, gone); err != nil {
 		return err
 	}
 	x.say("Applications 'rabbit_and_plugins' are running on node '%s'", x.broker)
 	return nil
-}
-
-func isRunning(pid int) bool {
-	p, err := os.FindProcess(pid)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = p.Release() }()
-	return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
 // answers reports whether the broker's HTTP server is up.
@@ -100,10 +93,11 @@ func stop(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
+	awaitProcess := watchExit(x.pid)
 	if err := x.requestStop(ctx); err != nil {
 		return err
 	}
-	return x.awaitExit(ctx)
+	return x.awaitExit(ctx, awaitProcess)
 }
 
 func shutdown(ctx context.Context, x *ctl, _ []string) error {
@@ -114,13 +108,13 @@ func shutdown(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	pid := nodes[0].PID
+	pid, awaitProcess := nodes[0].PID, watchExit(x.pid)
 	x.say("Shutting down RabbitMQ node %s running at PID %s", x.broker, pid)
 	if err := x.requestStop(ctx); err != nil {
 		return err
 	}
 	x.say("Waiting for PID %s to terminate", pid)
-	if err := x.awaitExit(ctx); err != nil {
+	if err := x.awaitExit(ctx, awaitProcess); err != nil {
 		return err
 	}
 	x.say("RabbitMQ node %s running at PID %s successfully shut down", x.broker, pid)
@@ -133,16 +127,11 @@ func (x *ctl) requestStop(ctx context.Context) error {
 	return x.control(ctx, http.MethodPost, "stop", nil)
 }
 
-// exitTime is how long a process may take to end after it has closed its HTTP port. After that time,
-// the process id belongs to a zombie or to a process of another container.
-const exitTime = 5 * time.Second
-
 // awaitExit waits until the broker has stopped, so that a script can start it again at once.
-func (x *ctl) awaitExit(ctx context.Context) error {
+func (x *ctl) awaitExit(ctx context.Context, awaitProcess func(context.Context)) error {
 	for x.answers(ctx) && base.Sleep(ctx, startPoll) == nil {
 	}
-	for end := time.Now().Add(exitTime); x.pid > 0 && isRunning(x.pid) && time.Now().Before(end) && base.Sleep(ctx, startPoll/5) == nil; {
-	}
+	awaitProcess(ctx)
 	return ctx.Err()
 }
 
