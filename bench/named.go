@@ -7,8 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// The field What describes the scenario, for help texts and reports.
-	What string
+	What    string // describes the scenario, for help texts and reports
 }
 
 // Scenarios returns the named scenarios with their default settings.

@@ -11,9 +11,8 @@ import (
 // compared with each of the others.
 type Comparison struct {
 	Scenario string
-	// The field What describes the scenario.
-	What    string
-	Reports [][]Report
+	What     string // describes the scenario
+	Reports  [][]Report
 }
 
 // Figure is one number of a report.
