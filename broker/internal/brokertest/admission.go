@@ -23,7 +23,9 @@ func Admit(t testing.TB) {
 	}
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
-	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Also cap the number of tests, because a test adds load only after it is admitted.
+	// A test adds load only after it is admitted, so the number of tests has a limit too. Under the
+	// race detector (-short), one cluster can keep two processors busy.
+	limit := int32(Size(2*runtime.GOMAXPROCS(0), runtime.GOMAXPROCS(0)/2))
 	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)
