@@ -71,7 +71,7 @@ SLOW_TESTS := ./internal/systemtest/testcluster ./broker ./broker/tests/... ./cl
 # information. make check runs vet, and checks that the code compiles for other systems.
 test: export CGO_ENABLED = 0
 test: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -ldflags=-w -vet=off
-test: ## run the tests (three minutes)
+test: ## run the tests (four minutes)
 	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
 	@$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SLOW_TESTS) $$($(GO) list ./... | grep -v /internal/lint/systems)
 
