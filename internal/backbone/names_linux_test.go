@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
@@ -80,7 +81,7 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 			redialed := &lines{wake: make(chan struct{}, 1), want: "dialing a broker again"}
 			servers, dials := map[string]*embedded{}, map[string]*dialLogger{}
 			for name, config := range c.configs {
-				config.Logger = slog.New(slog.NewTextHandler(redialed, nil))
+				config.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(redialed, t.Output()), nil)).With("self", name)
 				c.configs[name] = config
 				r := c.start(name)
 				servers[name], dials[name] = r.b.embedded(), logDials(r.b)
@@ -130,11 +131,30 @@ func TestRefusedLoginTriggersNoRedial(t *testing.T) {
 	c.configs["b2"] = stranger
 	b1 := c.start("b1")
 	c.start("b2")
-	if is, err := b1.b.isForgotten(t.Context(), 1); is || !errors.Is(err, ErrRefused) {
-		t.Errorf("isForgotten = %t, %v; want false and ErrRefused", is, err)
+	logins := 0
+	b1.awaitServer(t, "reports the refusal", func(string) bool { // On a busy machine, a login may time out first.
+		_, err := b1.b.isForgotten(t.Context(), 1, &logins)
+		return errors.Is(err, ErrRefused)
+	})
+	if logins != 0 {
+		t.Errorf("isForgotten counted %d accepted logins, want none", logins)
 	}
 	dials := logDials(b1.b)
 	b1.awaitServer(t, "has dialed each route three times", func(string) bool { return dials.count.Load() >= 3*(classes+1) })
+}
+
+func TestTimedOutLoginDoesNotDelayARedial(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	c := newCluster(t, 2, func(c *Config) { c.Peers["b2"] = silent.Addr().String() })
+	logins := forgottenChecks - 1
+	if is, err := c.start("b1").b.isForgotten(t.Context(), 1, &logins); is || err == nil || logins != forgottenChecks-1 {
+		t.Errorf("isForgotten = %t, %v with %d accepted logins; want false, a timeout and %d", is, err, logins, forgottenChecks-1)
+	}
 }
 
 // dialLogger records a server's dial attempts, which appear only in its debug log.

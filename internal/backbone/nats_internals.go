@@ -224,6 +224,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 	ticker := pulse.New(routeCheck)
 	defer ticker.Stop()
 	var warned [maxBrokers]time.Time
+	var logins [maxBrokers]int
 	for ; ; ticker.Next(b.checkInterval()) {
 		select {
 		case <-ticker.C:
@@ -231,7 +232,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 			return
 		}
 		for _, n := range b.roster().others {
-			is, err := b.isForgotten(ctx, n)
+			is, err := b.isForgotten(ctx, n, &logins[n])
 			if lookup, failed := errors.AsType[*net.DNSError](err); failed && ctx.Err() == nil && time.Since(warned[n]) > warnInterval {
 				warned[n] = time.Now()
 				b.config.Logger.Warn("the name of another broker can't be resolved yet: retrying", "host", lookup.Name, "err", lookup)
@@ -247,14 +248,19 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 }
 
 // isForgotten reports whether the server lacks a route to broker n, although that broker has
-// accepted our login in forgottenChecks consecutive checks. The error says why a login failed.
-func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
-	for checks := 0; ; checks++ {
+// accepted our login forgottenChecks times. The error says why a login failed.
+//
+// The caller keeps the count of accepted logins between calls. A failed login does not reset the count,
+// because on a busy machine some logins always time out.
+func (b *Backbone) isForgotten(ctx context.Context, n uint8, logins *int) (bool, error) {
+	for {
 		r, s := b.roster(), b.embedded()
 		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
+			*logins = 0
 			return false, nil // Either the peer is responsible for dialing, or a direct route to it exists.
 		}
-		if checks == forgottenChecks {
+		if *logins == forgottenChecks {
+			*logins = 0
 			return true, nil
 		}
 		probe, err := openRoute(ctx, b.config, r.addresses[n])
@@ -265,6 +271,7 @@ func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
 		if probe.broker != r.names[n] || base.Sleep(ctx, routeCheck) != nil {
 			return false, nil
 		}
+		*logins++
 	}
 }
 

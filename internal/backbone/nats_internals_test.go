@@ -253,7 +253,7 @@ func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 	for _, mode := range []wire{wireCut, wirePasses} {
 		w[[2]string{"b1", "b2"}].set(mode)
-		if is, _ := b1.b.isForgotten(t.Context(), 1); is {
+		if is, _ := b1.b.isForgotten(t.Context(), 1, new(int)); is {
 			t.Errorf("b2 counts as forgotten with the proxy in mode %d, want the server to keep dialing it", mode)
 		}
 	}
