@@ -66,28 +66,38 @@ build: ## build the static binary ./mirrormq
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
 SIDE_BY_SIDE ?= -p 4 -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./internal/systemtest/testcluster ./broker ./broker/tests/... ./client ./internal/backbone ./log
+SLOW_TESTS := ./broker ./broker/tests/... ./client ./internal/backbone ./cli/internal/serve ./log ./bench ./elect ./queue ./internal/systemtest/crashtest
+# These packages take a quarter of the tests' time, so they have a target of their own.
+SYSTEM_TESTS := ./internal/systemtest/testcluster ./internal/systemtest/install
+# except PACKAGES: a command that lists all other packages.
+except = $(GO) list ./... | grep -vxF "$$($(GO) list $(1))"
 # The tests share the build cache of make build. They build several brokers, which need no debug
 # information. make check runs vet, and checks that the code compiles for other systems.
-test: export CGO_ENABLED = 0
-test: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -ldflags=-w -vet=off
-test: ## run the tests (four minutes)
+test test-system: export CGO_ENABLED = 0
+test test-system: export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -ldflags=-w -vet=off
+test: ## run the tests (three minutes)
 	@echo "Running the tests. The slowest start first, so the first result takes a minute or two."
-	@$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SLOW_TESTS) $$($(GO) list ./... | grep -v /internal/lint/systems)
+	@$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SLOW_TESTS) $$($(call except,$(SYSTEM_TESTS) ./internal/lint/systems))
+
+.PHONY: test-system
+test-system: ## kill, pause and cut off real brokers, and install the program with Go (a minute)
+	$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SYSTEM_TESTS)
 
 # The race detector needs cgo. These tests are skipped or shortened:
-# - crashtest, testcluster, install, installed and the long tests of bench run other processes,
-#   which are built without the detector.
-# - lint only reads files, and elect starts no goroutine (lint checks that).
-# - The models of queue, log and replicate run on one goroutine, so a few seeds are enough.
+# - The system tests and the long tests of bench run other processes, which are built without the detector.
+# - lint only reads files. The pure packages start no goroutine (lint checks that), and only one test of queue does.
+# - The models of log and replicate run on one goroutine, so a few seeds are enough.
 # - TestMessagesWaitWhileALinkIsFull has 24 MiB in flight. The detector checks each copied byte,
 #   so leaders time out before anything is confirmed.
 RACE := $(GOTEST) -race -timeout 20m
+NO_RACE := $(SYSTEM_TESTS) ./internal/systemtest/crashtest ./internal/systemtest/installed ./internal/lint/... ./elect ./internal/topology ./internal/entry
 race: export CGO_ENABLED = 1
+# By default, each process waits for a second before it exits.
+race: export GORACE = atexit_sleep_ms=0
 race: ## run the tests under the race detector
-	$(RACE) -short $$($(GO) list ./... | grep -vE '/internal/systemtest/(crashtest|testcluster|install|installed)$$|/internal/lint(/systems)?$$|/(client|elect|log|queue|replicate)$$') -skip '^TestMessagesWaitWhileALinkIsFull$$'
+	$(RACE) -short ./broker ./broker/tests/... $$($(call except,$(NO_RACE) ./client ./log ./queue ./replicate)) -skip '^TestMessagesWaitWhileALinkIsFull$$'
 	$(RACE) ./client
-	$(RACE) ./queue -rapid.checks=20
+	$(RACE) ./queue -run LaterEntriesDoNotChangeASnapshot
 	$(RACE) ./log -model.seeds=1 -disk.seeds=1
 	$(RACE) ./replicate -sim.runs=2
 
@@ -148,7 +158,7 @@ first-programs: build ## run the programs of docs/first-program.md, with TLS and
 	$(GOTEST) -count=1 -v -parallel 6 ./internal/systemtest/programs -binary $(abspath $(BINARY))
 
 sim: ## simulate SEEDS clusters, or only SEED, for STEPS steps each
-	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
+	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed|RemovedWhileItIsCutOff' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
 
 .PHONY: histories
 histories: ## print a hash of the history of 50 seeds; moving code must not change them
@@ -166,9 +176,8 @@ vanish: build ## break 10,000 connections at once, and measure how long others w
 	MIRRORMQ=$(abspath $(or $(MIRRORMQ),$(BINARY))) $(GOTEST) -count=1 -v -timeout 60m ./internal/systemtest/limits -run ClientsVanish -play all
 
 .PHONY: windows
-windows: ## vet for Windows, and try the build under Wine (Debian; root installs what is missing)
+windows: ## try the Windows build under Wine (Debian; root installs what is missing)
 	$(GOTEST) -count=1 -v -timeout 20m ./internal/systemtest/wine -play
-	GOOS=windows $(GO) vet ./...
 
 .PHONY: storage
 storage: ## make a broker's disk fail under load, and compare its log with the device (Linux, root)
