@@ -113,7 +113,7 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 }
 
 // pause waits until the next message is due or the publisher is told to stop. A long wait ends
-// slightly early, so that the next call can wait for the rest with a precise timer (see the type alarm).
+// slightly early, so that the next call can wait for the remaining time with a precise timer.
 func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.Duration) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)

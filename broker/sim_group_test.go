@@ -19,9 +19,9 @@ type simModelGroup struct {
 	states   map[uint64]uint64 // the state machine's hash at each index
 	sessions map[entry.SessionID]uint64
 	time     int64  // time of the batch being applied
-	newest   uint64 // latest term in which the group had a leader
+	newest   uint64 // latest term whose leader has begun to serve
 	since    time.Duration
-	elected  uint64 // latest term in which a broker was elected
+	elected  uint64 // latest term in which a broker won the election, even if it never served
 	clock    simClock
 }
 

@@ -105,7 +105,7 @@ func (c simCheckpoints) Refill(g entry.GroupID, entries []log.Entry, done func(e
 	c.post(simAppend{group: g, entries: lacking, refill: true, waits: true, done: done})
 }
 
-// post hands an append to the disk before the next event.
+// post schedules a write, which reaches the disk before the simulation takes its next step.
 func (c simCheckpoints) post(a simAppend) {
 	c.p.s.posted.post(fmt.Sprint(c.p.of.name, a.group, a.refill), func() {
 		if c.p.dead {
@@ -239,7 +239,7 @@ func (l *simLog) raise(at entry.Position, state []byte) {
 	maps.DeleteFunc(l.refilled, func(i uint64, _ replicate.Entry) bool { return i <= at.Index })
 }
 
-// compact moves the entries up to the new floor into l.bodies, and drops the released entries.
+// compact handles the entries at or below the new floor: it drops the released ones, and keeps the others in l.bodies.
 func (l *simLog) compact(upto uint64) {
 	n := min(upto, l.last().Index) - l.floor.Index
 	for _, e := range l.entries[:n] {

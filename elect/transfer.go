@@ -186,7 +186,7 @@ func (e *Elector) hasStuckMirror(now time.Time) bool {
 // exceeds the longest interval at which positions are sent.
 const fencedLifetime = time.Second
 
-// updateMirrors updates the voters from the leader's view. A voter that is absent from the given
+// updateMirrors records the progress of each voter, as the leader sees it. A voter that is absent from the given
 // list keeps its match index and is not marked as active.
 func (e *Elector) updateMirrors(now time.Time, mirrors []Mirror) {
 	for _, m := range mirrors {

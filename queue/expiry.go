@@ -44,9 +44,8 @@ func (q *queueState) expires() bool {
 
 // setExpiry records the expiry time of a newly enqueued message.
 //
-// If the queue's TTL applies, nothing is stored per message. Instead, the batch's timestamp is stored
-// once per log entry, for as long as that entry has messages. So an old message keeps only one
-// timestamp in memory.
+// If the queue's TTL applies, nothing is stored per message. Instead, all messages of a log entry
+// share that entry's timestamp, which is freed with the last of them.
 func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {

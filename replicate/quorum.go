@@ -30,7 +30,7 @@ const (
 // confirming an entry depends on the quorum n:
 //
 //   - QuorumLeader: the entry is on this member's disk, and HeardFromMajority is true.
-//   - 1 < n < majority: the entry is on the disks of n voters, and so is an entry of this term.
+//   - 1 < n < majority: n voters have the entry on disk, together with an entry of this term.
 //   - QuorumMajority, or an n that equals the majority: the entry is committed. Being on the disks
 //     is not enough: an entry of an earlier term is safe only once an entry of this term is on a
 //     majority too (Raft, section 5.4.2).
@@ -45,14 +45,14 @@ const (
 // With such a quorum n in a group of N members, an entry survives the loss of n−1 members only if the
 // next leader has compared the log positions of N−n+1 members. Each of these members must be fenced:
 // it must refuse entries from older leaders (see Fence and DisableElectionTimeout). Like a commit, a
-// confirmation needs an entry of the current term. Without that entry, a member with an entry from
-// an intermediate term would win the election against the n members that have the confirmed entry.
+// confirmation needs an entry of the current term. Suppose that n members hold the confirmed entry,
+// from term 2, and nothing newer. A member whose log ends in term 3 would win an election against them.
 //
 // In the following cases, such a quorum waits for the commit, as QuorumMajority does:
 //   - After TransferLeader, for as long as this member leads. The target of the transfer campaigns
 //     without asking for log positions, and may still campaign after the transfer seems to have failed.
-//   - While the current term is below the term of this member's own fence, because the fence also
-//     applies to this member as a leader.
+//   - While this member is fenced against terms as old as its own. A fence refuses every older
+//     leader, including this member.
 //   - After this member has proposed or applied a membership change, until a later entry of this
 //     term is committed. Only then does a majority know how many log positions an election has to
 //     compare.

@@ -24,7 +24,7 @@ type event struct {
 	incarnation uint64
 	heard       uint64
 	pair        uint64 // see pairOf
-	direct      bool   // the peer hears this broker without a detour
+	direct      bool   // the peer receives this broker's hellos directly, not through a relay
 	via         uint8  // the broker that relayed the hello, or noDetour
 }
 
@@ -121,8 +121,8 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy is called while this broker is starved of CPU. It records two pauses of this process, as if
-// they had just happened, so that the longer timeouts for a busy machine apply. Those timeouts are
+// markBusy is called while this broker is starved of CPU. The longer timeouts for a busy machine
+// apply after two pauses of this process, so markBusy pretends that two have just happened. Those timeouts are
 // needed because other threads may wait long for a processor even while the ticks are nearly on time.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
@@ -229,7 +229,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	return interval
 }
 
-// checkLinks marks a peer as down while the link of any class to that peer is dead, even though the
+// checkLinks marks a peer as down while at least one class has a dead link to it, even though the
 // peer's hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
 // not have noticed the dead link, so this broker still accepts the peer's messages. This broker also
 // keeps trying to open the links.

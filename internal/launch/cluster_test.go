@@ -16,10 +16,9 @@ import (
 // odd is a fake program whose member b2 behaves differently from the others.
 type odd struct {
 	fake
-	second string
-	// These fields hold the error that odd.formed returns, and the place where it records its argument.
-	noCluster error
-	told      *[]Config
+	second    string
+	noCluster error     // the result of odd.formed
+	told      *[]Config // odd.formed stores its argument here
 }
 
 func (o odd) command(c Config) (*exec.Cmd, error) {
@@ -79,7 +78,7 @@ func TestStartClusterStopsAllMembersIfOneExits(t *testing.T) {
 func TestMembersThatFormNoClusterAreKilled(t *testing.T) {
 	var cleaned atomic.Int32
 	var told []Config
-	split := errors.New("two of one mind, one of another")
+	split := errors.New("the brokers disagree about the members")
 	_, err := StartCluster(within(t, 30*time.Second), odd{fake{"serves", &cleaned}, "serves", split, &told}, Config{Dir: t.TempDir()}, 3)
 	if !errors.Is(err, split) || cleaned.Load() < 3 {
 		t.Errorf("StartCluster returned %v after %d cleanups, want the error from odd.formed and at least 3 cleanups", err, cleaned.Load())

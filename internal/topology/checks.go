@@ -65,7 +65,7 @@ func CheckTopicPermission(p *TopicPermission) string {
 		}
 	}
 	if _, err := newTopicPermission(*p); err != nil {
-		return "invalid_regexp: with the names filled in: " + err.Error()
+		return "invalid_regexp: after replacing {username} and {vhost}: " + err.Error()
 	}
 	if len(p.Exchange) > maxName {
 		return fmt.Sprintf("its exchange's name has more than %d bytes", maxName)

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// opCode is an op's first byte. The numbers are stored in logs, so never change them. The gaps are
-// numbers that no release has written.
+// opCode is an op's first byte. The numbers are stored in logs, so never change them. Some numbers are
+// skipped below; no release has used them.
 type opCode byte
 
 const (
@@ -238,17 +238,17 @@ func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 }
 
 // AppendDeleteQueue removes a queue and its bindings from the registry. If id is not 0, it must be
-// the queue's ID. This protects a queue that was declared again under the same name. The caller
+// the queue's ID. So a late delete does not remove a newer queue of the same name. The caller
 // must check the if-unused and if-empty conditions.
 func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
 	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(id))
 }
 
-// AppendBind adds a binding. It fails like AppendDeclareExchange.
+// AppendBind adds a binding. It returns an error if the arguments can't be encoded.
 func AppendBind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opBind, b) }
 
-// AppendUnbind removes a binding. It fails like AppendDeclareExchange.
+// AppendUnbind removes a binding. It returns an error if the arguments can't be encoded.
 func AppendUnbind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opUnbind, b) }
 
 func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
@@ -259,8 +259,8 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 
 // AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
 // boot (one run of the broker). No real boot has the number 0, so passing 0 deletes all of them.
-// Brokers use AppendDeleteQueue instead, because AppendDeleteVolatile misses some queues (see
-// Queue.Volatile). O(queues).
+// Only the first broker's in-memory queues count as volatile (see Queue.Volatile), so today's brokers
+// use AppendDeleteQueue instead. O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }

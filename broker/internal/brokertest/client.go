@@ -120,7 +120,7 @@ func (c Client) PublishAll(exchange, key string, messages ...amqp091.Publishing)
 	return acked
 }
 
-// ExpectQueue empties a queue and compares its messages with the space-separated bodies.
+// ExpectQueue takes all messages from a queue and checks their bodies. Spaces separate the wanted bodies.
 func (c Client) ExpectQueue(queue, bodies string) {
 	c.T.Helper()
 	var got []string

@@ -6,8 +6,8 @@ import (
 )
 
 // placeGroups returns the brokers of each queue group, the preferred leader first. The brokers take
-// turns as preferred leader. The other copies go to the brokers with the fewest copies so far. Among
-// brokers with equally many copies, the one whose next turn as leader comes last is chosen. This
+// turns as preferred leader. The other copies go to the brokers with the fewest copies so far. A tie
+// goes to the broker that must wait longest for its next turn as leader. This
 // spreads copies and leaders evenly, and adding groups does not affect existing ones. The running
 // time is O(groups · brokers · log brokers).
 func placeGroups[T any](brokers []T, copies, groups int) [][]T {

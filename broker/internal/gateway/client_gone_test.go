@@ -75,7 +75,7 @@ func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u.LinkRestored("b2")
 	u.hand("again", replicate.QuorumMajority)
 	if u.IsGone() || len(u.sent) != 1 {
-		t.Errorf("with the broker back, IsGone is %v and %v was sent; want false and one submission", u.IsGone(), u.sent)
+		t.Errorf("with the broker back, IsGone returns %v, and the client sent %v; want false and one submission", u.IsGone(), u.sent)
 	}
 }
 

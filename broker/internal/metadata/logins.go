@@ -18,10 +18,9 @@ import (
 const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
 	// login from the address waits for a turn, that is, for permission to check its password. At most
-	// maxGuesses logins have a turn at a time. A login with a correct password ends its turn at once.
-	// Any other login ends its turn after guessPause. Logins with correct passwords must also wait for
-	// a turn. Otherwise an attacker could treat any late answer as a refusal, and try the next
-	// password at once.
+	// maxGuesses logins have a turn at a time. A turn ends at once if the password is correct, and
+	// otherwise after guessPause. Logins with correct passwords wait for a turn too. If they didn't, an
+	// attacker would know from any delay that the password is wrong, and need not wait for the answer.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32

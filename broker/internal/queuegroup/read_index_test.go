@@ -60,7 +60,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		u.Wake()
 		u.run()
 		expect(t, *answers)
-		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
+		order.deposed, order.stalled = false, false // From here on, this Group value stands for the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
@@ -97,8 +97,8 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 }
 
 // A cut-off leader must not report a queue's state; only a confirmed leader may. The rule applies
-// to the "empty" and "unused" checks of a delete, to the counts that a declare returns, and to the
-// reply that a get found no message.
+// to the "empty" and "unused" checks of a delete, to the counts that a declare returns, and to
+// basic.get-empty.
 func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")
@@ -131,7 +131,7 @@ func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 		order.deposed = true
 		u.Wake()
 		told("")
-		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
+		order.deposed, order.stalled = false, false // From here on, this Group value stands for the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].LinkRestored("leader")

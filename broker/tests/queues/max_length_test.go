@@ -153,8 +153,8 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 }
 
 // If a full queue refuses a dead letter, the dead letter is lost, as with RabbitMQ's at-most-once
-// strategy. But if the full queue dead-letters the messages that it refuses, it also forwards a
-// refused dead letter.
+// strategy. But with x-overflow set to reject-publish-dlx, the full queue passes the refused dead letter
+// on to its own dead-letter exchange.
 func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

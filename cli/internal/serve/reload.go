@@ -28,7 +28,7 @@ func hangups() <-chan os.Signal {
 	terminal, err := os.Open("/dev/tty")
 	if err == nil {
 		_ = terminal.Close()
-		if !signal.Ignored(syscall.SIGHUP) { // Under nohup, SIGHUP would not end the broker, so it can be used for reloads.
+		if !signal.Ignored(syscall.SIGHUP) { // Without nohup, SIGHUP means that the terminal has closed, and must end the broker.
 			return nil
 		}
 	}
