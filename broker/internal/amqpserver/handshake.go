@@ -73,6 +73,11 @@ func (s *session) givenName() string {
 // and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
+// clusterIDKey is the server property that holds the cluster's id as 16 hexadecimal digits. Two
+// clusters may have the same name, and federation tells them apart by their ids. A new cluster
+// lacks the property until its brokers have agreed on an id.
+const clusterIDKey = "mirrormq_cluster_id"
+
 // compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const compatibleVersion = "3.13.7"
 
@@ -107,6 +112,9 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	properties := maps.Clone(s.properties)
 	s.metadata.View(func(state *topology.State) {
 		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
+		if members := state.Members(); members != nil {
+			properties[clusterIDKey] = fmt.Sprintf("%016x", members.Cluster)
+		}
 	})
 	if nodes := s.config.Cluster.ClientAddresses(client); len(nodes) > 0 {
 		properties[clusterNodesKey] = nodes
