@@ -103,7 +103,7 @@ func TestExtractKeepsLimitsParametersAndTopicPermissions(t *testing.T) {
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 5))
 	d.do(AppendPutLimit(nil, LimitOf{true, Guest}, MaxChannels, 5))
 	d.do(AppendPutParameter(nil, Parameter{Name: "g", Value: "1"}))
-	d.do(AppendPutParameter(nil, Parameter{"/", "shovel", "s", `{"a":1}`}))
+	d.do(AppendPutParameter(nil, Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: `{"a":1}`}))
 	d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "amq.topic", "a", "b"}))
 	for _, c := range []struct {
 		selected           Selection

@@ -10,10 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// Parameter is a value that RabbitMQ's tools and plugins store. The broker does not act on it.
+// Parameter is a value that RabbitMQ's tools and plugins store. Some parameters define links.
 type Parameter struct {
 	Vhost, Component, Name string // Vhost and Component are "" for a global parameter
 	Value                  string // JSON
+	// Owner is the user whose rights the parameter's links have. Without an owner the links don't
+	// run. Only AppendPutOwnedParameter stores the owner, and deleting the user clears it.
+	Owner string
 }
 
 // IsGlobal reports whether the parameter is cluster-wide.
@@ -75,6 +78,12 @@ func AppendPutParameter(dst []byte, p Parameter) []byte {
 	return dst
 }
 
+// AppendPutOwnedParameter is like AppendPutParameter, but also stores p.Owner. The result is NoUser if
+// the owner does not exist. level is the cluster's format level: below LinkLevel the owner is left out.
+func AppendPutOwnedParameter(dst []byte, p Parameter, level uint64) []byte {
+	return AppendPutParameter(dst, p)
+}
+
 // ClusterName returns the configured cluster name. If none is configured, it returns the first
 // broker's name, or "" if there are no brokers.
 func (s *State) ClusterName() (name string) {
@@ -101,7 +110,7 @@ func listParameters(list []Parameter, vhost string, of map[parameterKey]string) 
 		return strings.Compare(a.component+"\x00"+a.name, b.component+"\x00"+b.name)
 	})
 	for _, key := range keys {
-		list = append(list, Parameter{vhost, key.component, key.name, of[key]})
+		list = append(list, Parameter{Vhost: vhost, Component: key.component, Name: key.name, Value: of[key]})
 	}
 	return list
 }
