@@ -23,7 +23,7 @@ func TestServeRedactsPasswordsInURIs(t *testing.T) {
 	}
 	for _, c := range []struct{ flag, value, want string }{
 		{"--load-definitions", definitions("federation-upstream", "up", `{"uri":"amqp+ssl://u:hunter2@h"}`), "number 1 is not"},
-		{"--load-definitions", definitions("federation-upstream", "up", `{"uri":["amqp://u:hunter2@h","u:hunter2 @h"]}`), "number 2 is not"},
+		{"--load-definitions", definitions("federation-upstream", "up", `{"uri":["amqp://u:hunter2@127.0.0.1:1","u:hunter2 @h"]}`), "number 2 is not"},
 		{"--load-definitions", definitions("vhost-limits", "limits", `"x://u:hunter2@h"`), "x://***@h"},
 		{"--log-format", "amqp://u:hunter2@h", "amqp://***@h"},
 	} {

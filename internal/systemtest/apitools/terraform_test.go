@@ -38,8 +38,8 @@ var resources = []struct {
 	{"policy", object{"name": "short", "vhost": "terraform", "policy": block(object{"pattern": "^(?!amq\\.)", "priority": 1, "apply_to": "queues", "definition": object{"max-length": "9"}})},
 		object{"policy": block(object{"pattern": "^o", "priority": 2, "apply_to": "all", "definition": object{"message-ttl": "900"}})}},
 	{"operator_policy", object{"name": "cap", "vhost": "terraform", "policy": block(object{"pattern": ".", "priority": 0, "apply_to": "queues", "definition": object{"max-length": "99"}})}, nil},
-	{"federation_upstream", object{"name": "north", "vhost": "terraform", "definition": block(object{"uri": "amqp://north.example", "prefetch_count": 5, "ack_mode": "on-publish"})},
-		object{"definition": block(object{"uri": "amqp://south.example", "prefetch_count": 7, "ack_mode": "on-confirm"})}},
+	{"federation_upstream", object{"name": "north", "vhost": "terraform", "definition": block(object{"uri": "amqp://127.0.0.1:1/north", "prefetch_count": 5, "ack_mode": "on-publish"})},
+		object{"definition": block(object{"uri": "amqp://127.0.0.1:1/south", "prefetch_count": 7, "ack_mode": "on-confirm"})}},
 	{"shovel", object{"name": "away", "vhost": "terraform", "info": block(object{
 		"source_uri": "amqp:///terraform", "source_queue": "plain", "destination_uri": "amqp:///terraform", "destination_queue": "orders",
 	})}, nil},

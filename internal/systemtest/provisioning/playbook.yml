@@ -58,7 +58,7 @@
         name: north
         vhost: ansible
         # The leading space keeps Ansible from turning the text into a dictionary.
-        value: ' {"uri": "amqp://127.0.0.1", "prefetch-count": {{ number }}}'
+        value: ' {"uri": "amqp://127.0.0.1:1", "prefetch-count": {{ number }}}'
         state: "{{ state }}"
     - name: global_parameter
       tags: [create, change, remove]

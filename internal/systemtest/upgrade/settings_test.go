@@ -67,7 +67,7 @@ func (w *writer) settings(life string) {
 	w.manifest.FullVhosts = append(w.manifest.FullVhosts, life+"/shop")
 
 	w.set("/api/topic-permissions/"+vhost+"/"+name, object{"exchange": "amq.topic", "write": `^{username}\.`, "read": "^news"})
-	w.set("/api/parameters/federation-upstream/"+vhost+"/upstream", object{"value": object{"uri": "amqp://upstream.invalid", "expires": 60_000}})
+	w.set("/api/parameters/federation-upstream/"+vhost+"/upstream", object{"value": object{"uri": "amqp://127.0.0.1:1", "expires": 60_000}})
 	w.set("/api/global-parameters/"+life, object{"value": []any{"ä", 1, true}})
 	w.set("/api/vhosts/"+life+"-typed", object{"description": "has quorum queues", "tags": []string{"a", "b"}, "default_queue_type": "quorum"})
 	all := permission{".*", ".*", ".*"}
