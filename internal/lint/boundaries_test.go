@@ -42,9 +42,10 @@ var below = map[string][]string{
 	"broker/internal/backups":     {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/definitions": {"lifecycle", "metadata", "queueargs", "raftgroup"},
-	"broker/internal/management":  {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "listeners", "membership", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
+	"broker/internal/management":  {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "links", "listeners", "membership", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/metrics":     {},
-	"broker/internal/admin":       {"backups", "definitions", "messages", "metrics"}, // Only package broker imports the HTTP server.
+	"broker/internal/links":       {},
+	"broker/internal/admin":       {"backups", "definitions", "links", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
 
 func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {

@@ -1,0 +1,115 @@
+package links
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Spec describes a link that should run.
+type Spec struct {
+	ID topology.LinkID
+	// Owner is the user whose rights the link has. The engine does not run a link without an owner,
+	// and says so in the link's status.
+	Owner string
+	// Settings holds everything that Run depends on. The link restarts when this text changes.
+	Settings string
+	// ReconnectDelay is the pause after a failed attempt; 0 means that no further attempt follows.
+	ReconnectDelay time.Duration
+	// Problem, if set, keeps the link from running, and appears in the link's status.
+	Problem string
+	// Describe holds the fixed fields of the status: the source and the destination, without secrets.
+	// The engine fills in the link's identity, broker, owner and state.
+	Describe httpapi.Link
+	// Run makes one attempt, and must return soon after ctx ends. Its error appears in the log and in
+	// the status, so the error must hold no secrets. If Run returns nil before ctx ends, a shovel or
+	// a move is finished, and the engine deletes its parameter.
+	Run func(ctx context.Context, a *Attempt) error
+}
+
+// Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
+// The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
+func Plan(s *topology.State) []Spec {
+	var specs []Spec
+	return specs
+}
+
+// Check returns why the value of a link's parameter is invalid. It returns "" for a valid value, and
+// for a parameter that defines no link.
+func Check(p topology.Parameter, isAdministrator bool) (problem string) {
+	switch p.Component {
+	}
+	return ""
+}
+
+// Metadata is this broker's replica of the topology. metadata.Store implements it.
+type Metadata interface {
+	// View runs f under a read lock. f must not block.
+	View(f func(*topology.State))
+	// Version returns a number that changes with every change of the topology.
+	Version() uint64
+	// Change commits ops, and waits until they are applied on this broker.
+	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+}
+
+// Config holds the engine's dependencies on the rest of the broker.
+type Config struct {
+	// Name is this broker's name.
+	Name     string
+	Metadata Metadata
+	// Connect opens an AMQP 0-9-1 connection to this broker without a socket. The connection has the
+	// rights of user, whichever login it sends. client is the address that lists of connections show.
+	Connect func(client net.Addr, user string) (net.Conn, error)
+	Logger  *slog.Logger
+}
+
+// Cluster returns the cluster's name and its id. The id is the number that the server property
+// mirrormq_cluster_id shows in hexadecimal. Don't call Cluster inside Metadata.View.
+func (c *Config) Cluster() (name string, id uint64) {
+	c.Metadata.View(func(s *topology.State) {
+		name = s.ClusterName()
+		if members := s.Members(); members != nil {
+			id = members.Cluster
+		}
+	})
+	return name, id
+}
+
+// Attempt is one try to run a link. Its methods are safe from any goroutine.
+type Attempt struct {
+	ID     topology.LinkID
+	Owner  string
+	Config *Config
+
+	passed atomic.Uint64
+	mu     struct {
+		sync.Mutex
+		status httpapi.Link
+	}
+}
+
+// Running reports that both ends are connected.
+func (a *Attempt) Running(exactlyOnce bool) {
+	a.Update(func(l *httpapi.Link) {
+		if l.State != httpapi.LinkRunning {
+			l.State, l.Reason, l.Since = httpapi.LinkRunning, "", time.Now()
+		}
+		l.ExactlyOnce = exactlyOnce
+	})
+}
+
+// Passed counts messages that have reached the destination.
+func (a *Attempt) Passed(messages int) { a.passed.Add(uint64(messages)) }
+
+// Update changes the link's status. change must not block.
+func (a *Attempt) Update(change func(*httpapi.Link)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.mu.status)
+}
