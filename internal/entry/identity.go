@@ -1,0 +1,59 @@
+package entry
+
+import "encoding/binary"
+
+// These names extend AMQP 0-9-1, so that a link between two brokers passes each message exactly
+// once. The source tells the link each message's Identity. The link derives a producer name and a
+// sequence number from the Identity, and the destination drops the duplicates.
+const (
+	// IdentityCapability is the capability of a server that sends identities.
+	IdentityCapability = "mirrormq_message_identity"
+	// IdentityKey names a boolean argument of basic.consume, and the header that the server then adds
+	// to the deliveries. The server removes any header of that name that the publisher set.
+	IdentityKey = "x-mirrormq-identity"
+	// LinkProducerCapability is the capability of a server that stores a message without its two
+	// producer headers if the producer's name starts with LinkProducerPrefix.
+	LinkProducerCapability = "mirrormq_link_producers"
+	// LinkProducerPrefix starts the names of the links' producers.
+	LinkProducerPrefix = "mirrormq-link/"
+)
+
+// Identity tells a message apart from all other messages of all clusters. A message keeps its
+// Identity until its queue is relocated.
+//
+// The queue's id and the message's id are not enough. If a log loses its end, or if a copy of a data
+// directory is started, the queue gives the same ids to other messages.
+type Identity struct {
+	Queue QueueID
+	// Group is needed because two groups may use the same id while a queue is relocated.
+	Group GroupID
+	// Session is a gateway that submitted ops to the message's log entry. It is 0 for an in-memory
+	// queue. A broker that starts on old data has a new session, so its messages get new identities.
+	Session SessionID
+	// LostBrokers counts the brokers that were removed by force. After such a removal, a group may
+	// continue from an older copy although no broker restarts.
+	LostBrokers uint32
+	Message     MessageID
+}
+
+// IdentitySize is the size of an encoded Identity in bytes.
+const IdentitySize = 32
+
+// Append appends the value of the header IdentityKey.
+func (id Identity) Append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(id.Queue))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(id.Group))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(id.Session))
+	dst = binary.BigEndian.AppendUint32(dst, id.LostBrokers)
+	return binary.BigEndian.AppendUint64(dst, uint64(id.Message))
+}
+
+// CutIdentity splits an encoded Identity into the message's id and the bytes before that id. Links
+// don't interpret those bytes, so a later release may add fields. ok is false if b is too short.
+func CutIdentity(b []byte) (origin []byte, message MessageID, ok bool) {
+	if len(b) < IdentitySize {
+		return nil, 0, false
+	}
+	at := len(b) - 8
+	return b[:at], MessageID(binary.BigEndian.Uint64(b[at:])), true
+}
