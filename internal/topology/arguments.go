@@ -132,6 +132,11 @@ func CheckNewExchange(e *Exchange) *amqp.Error {
 	if kindOf(e.Kind) == noKind {
 		return UnknownExchangeKind(e.Kind)
 	}
+	if e.Kind == UpstreamExchangeKind {
+		if refusal := checkUpstreamExchange(e); refusal != nil {
+			return refusal
+		}
+	}
 	if v, found := e.Arguments["alternate-exchange"]; found {
 		if _, ok := v.(string); !ok {
 			return amqp.PreconditionFailed("invalid type '%s' for arg 'alternate-exchange' in %s",

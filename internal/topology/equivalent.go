@@ -72,6 +72,11 @@ func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	if e := checkField("internal", what, existing.Internal, wanted.Internal); e != nil {
 		return e
 	}
+	if existing.Kind == UpstreamExchangeKind {
+		if e := checkArgument("x-max-hops", what, existing.Arguments, wanted.Arguments); e != nil {
+			return e
+		}
+	}
 	return checkArgument("alternate-exchange", what, existing.Arguments, wanted.Arguments)
 }
 

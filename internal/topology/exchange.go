@@ -5,7 +5,7 @@ import "github.com/mirrormq/mirrormq/internal/amqp"
 // Exchange is an exchange as it was declared.
 type Exchange struct {
 	Vhost, Name string
-	// Kind is "direct", "fanout", "topic" or "headers".
+	// Kind is "direct", "fanout", "topic", "headers" or UpstreamExchangeKind.
 	Kind                          string
 	Durable, AutoDelete, Internal bool
 	Arguments                     amqp.Table
@@ -30,7 +30,7 @@ func kindOf(name string) kind {
 	switch name {
 	case "direct":
 		return direct
-	case "fanout":
+	case "fanout", UpstreamExchangeKind:
 		return fanout
 	case "topic":
 		return topic
@@ -58,10 +58,16 @@ type exchange struct {
 	fanout  leaf
 	topic   topicNode
 	headers headersTable
+	// downstream is set for an exchange of UpstreamExchangeKind.
+	downstream *Downstream
 }
 
 func newExchange(e Exchange) *exchange {
-	return &exchange{Exchange: e, kind: kindOf(e.Kind), alternate: e.Alternate}
+	x := &exchange{Exchange: e, kind: kindOf(e.Kind), alternate: e.Alternate}
+	if e.Kind == UpstreamExchangeKind {
+		x.downstream = downstreamOf(e.Arguments)
+	}
+	return x
 }
 
 // predeclared returns the exchanges that every vhost has (docs/compatibility.md, behaviour 9). The

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -54,9 +55,9 @@ var policyRules = []policyRule{
 	{"max-age", false, false, false, isText, "is not a valid max age"},
 	{"stream-max-segment-size-bytes", false, false, false, atLeast(0), "is not a valid segment size"},
 	{"initial-cluster-size", false, false, false, atLeast(0), "is not a valid cluster size"},
-	{"federation-upstream", true, true, false, isText, "is not a valid federation upstream"},
-	{"federation-upstream-set", true, true, false, isText, "is not a valid federation upstream set"},
-	{"federation-upstream-pattern", true, true, false, isText, "is not a valid federation upstream pattern"},
+	{UpstreamSetting, true, true, false, isText, "is not a valid federation upstream name"},
+	{UpstreamSetSetting, true, true, false, isText, "is not a valid federation upstream set name"},
+	{UpstreamPatternSetting, true, true, false, isText, "is not a valid federation upstream pattern name"},
 }
 
 func policyRuleOf(name string) *policyRule {
@@ -92,7 +93,6 @@ var withoutEffect = []struct{ prefix, why string }{
 	{"member-placement-tag", "brokers have no tags"},
 	{"consumer-", "consumers have no timeout"},
 	{"delayed-retry-", "requeued messages are ready again at once"},
-	{"federation-", "there is no federation"},
 	{"max-in-memory-", "messages are on disk, and the latest in memory too"},
 	{"queue-mode", "messages are on disk, and the latest in memory too"},
 	{"queue-version", "there is one kind of storage"},
@@ -166,7 +166,7 @@ func CheckPolicy(p *Policy) string {
 			return string(appendTerm(nil, v)) + " " + r.what
 		}
 	}
-	return checkMirroring(p.Definition)
+	return cmp.Or(checkFederation(p.Definition), checkMirroring(p.Definition))
 }
 
 // checkMirroring validates the settings of mirrored queues. They have no effect in MirrorMQ, but

@@ -38,7 +38,7 @@ func (w *walk) headersTable() amqp.Table {
 // Route appends to dst the queues that get a message published to the named exchange. Each queue
 // appears once, in declaration order. Route follows bindings between exchanges. If an exchange has
 // no matching binding, Route follows its alternate exchange. The function headers returns the
-// message's headers. It is called at most once, and only if a headers exchange is reached; a nil
+// message's headers. It is called at most once, and only if an exchange needs them; a nil
 // function means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
 //
 // The slice more holds the keys of the message's CC and BCC headers. At every exchange on the
@@ -105,7 +105,9 @@ func (v *vhost) visit(x *exchange, w *walk) {
 			}
 		}
 	case fanout:
-		x.fanout.visit(w)
+		if x.downstream == nil || MayTravel(w.headersTable(), *x.downstream) {
+			x.fanout.visit(w)
+		}
 	case topic:
 		x.topic.match(w.key, w)
 		for _, key := range w.more {

@@ -32,6 +32,9 @@ func (ch *channel) exchangeDeclare(ctx context.Context, m *amqp.ExchangeDeclare)
 		Vhost: c.vhost, Name: m.Exchange, Kind: m.Type, Durable: m.Durable,
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	}
+	if topology.CheckExchangeLevel(c.server.metadata.FormatLevel(), wanted) != nil {
+		return topology.UnknownExchangeKind(m.Type) // A federation link then declares a fanout exchange.
+	}
 	malformed := topology.CheckNewExchange(wanted)
 	if malformed != nil && malformed.Connection {
 		return malformed // The exchange type is unknown. RabbitMQ checks the type first.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,8 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 	if err := p.err(); err != nil {
 		return done, err
 	}
-	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
+	level := s.Metadata.FormatLevel()
+	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
 		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: httpapi.Restored{Kept: p.kept}}

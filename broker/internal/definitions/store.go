@@ -11,6 +11,7 @@
 package definitions
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -57,7 +58,8 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 	if err != nil {
 		return done, err
 	}
-	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
+	level := s.Metadata.FormatLevel()
+	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
 		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	if !p.isEmpty() {
