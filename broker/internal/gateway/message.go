@@ -64,6 +64,9 @@ const (
 	// Between any two brokers, since release 0.2.0.
 	MsgAsk
 	MsgAnswer
+
+	// From a Client to a Server, from format level 3 on.
+	MsgDemand
 	msgEnd
 )
 

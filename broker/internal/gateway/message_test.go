@@ -95,6 +95,8 @@ var examples = map[string]*Message{
 	"status":               NewStatus([]string{"a", "b"}, "disk", 2, []uint64{3}),
 	"ask":                  NewAsk(3, someBytes),
 	"answer":               NewAnswer(3, someBytes),
+	"demand":               NewDemand(2, true),
+	"demand-reply":         NewDemandReply(true),
 }
 
 // The file testdata/messages.txt was written by version 0.2.0. Add a line for a new message, but never

@@ -41,6 +41,8 @@ type Group struct {
 	ttl        queueTTL
 	departing  map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
+	// demandCalls holds the calls of the links of federated queues.
+	demandCalls []demandCall
 	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering
 	// receivers lists the sessions with deliveries to send at the end of the round.

@@ -58,6 +58,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
 	case gateway.MsgAwaitDeadLetters:
 		g.afterDeadLettering(m.Queue, done)
+	case gateway.MsgDemand:
+		g.demandCalls = append(g.demandCalls, demandCall{from, m, g.loop.Now()})
 	case gateway.MsgAdopt:
 		from.AfterReadIndex(func() { g.serveAdopt(m, reply) })
 	case gateway.MsgExpiries:

@@ -96,7 +96,7 @@ func (g *Group) Follow() {
 	g.consumers.clear()
 	clear(g.onArrival)
 	clear(g.departing)
-	g.closing = nil
+	g.closing, g.demandCalls = nil, nil
 	clear(g.receivers)
 	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]
 }
@@ -111,6 +111,7 @@ func (g *Group) AfterRound() {
 			g.dispatch()
 			g.removeDead()
 			g.deleteUnused()
+			g.answerDemandCalls()
 			if g.dispatcher.NeedsReserve() {
 				g.ownOps = g.dispatcher.AppendReserves(g.ownOps)
 			}

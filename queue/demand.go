@@ -1,0 +1,24 @@
+package queue
+
+import "github.com/mirrormq/mirrormq/internal/entry"
+
+// HasDemand reports whether a queue has no ready message, while a consumer with a priority of 0 or
+// more could receive one. Only then does a federated queue take messages from its upstreams. Links
+// consume with a negative priority, so that the demand of one link never starts another.
+func (d *Dispatcher) HasDemand(q entry.QueueID) bool {
+	dq := d.find(q)
+	if dq == nil || dq.ready() > 0 {
+		return false
+	}
+	for _, l := range dq.serviceQueue {
+		if l.priority < 0 {
+			break
+		}
+		for c := l.first; c != nil; c = c.next {
+			if c.canReceive() && !c.channel.full() {
+				return true
+			}
+		}
+	}
+	return false
+}
