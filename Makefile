@@ -133,6 +133,10 @@ rabbitmqctl: build ## call every command of RabbitMQ's tools on RabbitMQ and on 
 rabbitmqctl-short: build ## the same for eight calls
 	$(GOTEST) -count=1 -v -short ./internal/systemtest/rabbitmqctl -binary $(CURDIR)/$(BINARY)
 
+.PHONY: links
+links: build ## run shovels and federation between our broker and RabbitMQ, if it is installed
+	$(GOTEST) -count=1 -v -parallel 8 -timeout 10m ./internal/systemtest/links -binary $(abspath $(BINARY))
+
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
 	$(GOTEST) -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 

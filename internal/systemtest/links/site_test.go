@@ -1,0 +1,138 @@
+package links
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/launch"
+)
+
+// site is a vhost of a broker, with a channel in confirm mode. Its methods end the test on any error.
+type site struct {
+	t       *testing.T
+	broker  *launch.Broker
+	vhost   string
+	channel *amqp091.Channel
+}
+
+var vhosts atomic.Int64
+
+// newSite creates a vhost. The vhost is deleted when the test ends, which also ends its links.
+func newSite(t *testing.T, b *launch.Broker) *site {
+	t.Helper()
+	s := &site{t: t, broker: b, vhost: fmt.Sprint("v", vhosts.Add(1))}
+	s.request("PUT", "vhosts/VHOST", "{}")
+	t.Cleanup(func() { s.request("DELETE", "vhosts/VHOST", "") })
+	s.request("PUT", "permissions/VHOST/guest", `{"configure":".*","write":".*","read":".*"}`)
+	connection, err := amqp091.Dial(s.uri())
+	must(t, err)
+	t.Cleanup(func() { _ = connection.Close() }) // The test has its results by now.
+	s.channel, err = connection.Channel()
+	must(t, err)
+	must(t, s.channel.Confirm(false))
+	return s
+}
+
+// uri returns the site's AMQP URI, with the login.
+func (s *site) uri() string {
+	return fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/%s", s.broker.Config.AMQPPort, s.vhost)
+}
+
+// request calls the HTTP API, expects success, and returns the answer. The word VHOST in the path
+// stands for the site's vhost.
+func (s *site) request(method, path, body string) string {
+	s.t.Helper()
+	r, err := http.NewRequest(method, s.broker.HTTPURL()+"/api/"+strings.Replace(path, "VHOST", s.vhost, 1), strings.NewReader(body))
+	must(s.t, err)
+	r.SetBasicAuth("guest", "guest")
+	r.Header.Set("Content-Type", "application/json")
+	response, err := (&http.Client{Timeout: patience}).Do(r)
+	must(s.t, err)
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	must(s.t, err)
+	if response.StatusCode >= 300 {
+		s.t.Fatalf("%s %s on %s: got %d %s, want success", method, path, s.broker.Program.Name(), response.StatusCode, answer)
+	}
+	return string(answer)
+}
+
+// putParameter stores a parameter. Its value is JSON, formatted as by fmt.Sprintf.
+func (s *site) putParameter(component, name, format string, args ...any) {
+	s.t.Helper()
+	s.request("PUT", "parameters/"+component+"/VHOST/"+name, `{"value":`+fmt.Sprintf(format, args...)+"}")
+}
+
+// awaitAnswer repeats a GET until its answer contains want, or no longer does if present is false.
+func (s *site) awaitAnswer(path, want string, present bool) {
+	s.t.Helper()
+	eventually(s.t, func() error {
+		if answer := s.request("GET", path, ""); strings.Contains(answer, want) != present {
+			return fmt.Errorf("GET %s on %s returns %s; want the presence of %s to be %t", path, s.broker.Program.Name(), answer, want, present)
+		}
+		return nil
+	})
+}
+
+// declareQueue declares a durable queue.
+func (s *site) declareQueue(name string) {
+	s.t.Helper()
+	_, err := s.channel.QueueDeclare(name, true, false, false, false, nil)
+	must(s.t, err)
+}
+
+// ready returns the number of a queue's ready messages.
+func (s *site) ready(queue string) int {
+	s.t.Helper()
+	q, err := s.channel.QueueDeclarePassive(queue, true, false, false, false, nil)
+	must(s.t, err)
+	return q.Messages
+}
+
+// publish publishes a persistent message for each body, and waits for the confirms.
+func (s *site) publish(exchange, key string, bodies ...string) {
+	s.t.Helper()
+	var confirms []*amqp091.DeferredConfirmation
+	for _, body := range bodies {
+		confirm, err := s.channel.PublishWithDeferredConfirm(exchange, key, false, false, amqp091.Publishing{DeliveryMode: amqp091.Persistent, Body: []byte(body)})
+		must(s.t, err)
+		confirms = append(confirms, confirm)
+	}
+	for i, confirm := range confirms {
+		if !confirm.Wait() {
+			s.t.Fatalf("%s refused the message %s, want a confirm", s.broker.Program.Name(), bodies[i])
+		}
+	}
+}
+
+// consume starts a consumer that needs no acks.
+func (s *site) consume(queue string) <-chan amqp091.Delivery {
+	s.t.Helper()
+	deliveries, err := s.channel.Consume(queue, "", true, false, false, false, nil)
+	must(s.t, err)
+	return deliveries
+}
+
+// expect checks that the next deliveries have these bodies, in this order. It returns the last delivery.
+func expect(t *testing.T, deliveries <-chan amqp091.Delivery, bodies ...string) (last amqp091.Delivery) {
+	t.Helper()
+	timeout := time.After(patience)
+	for _, want := range bodies {
+		select {
+		case last = <-deliveries:
+			if string(last.Body) != want {
+				t.Fatalf("BROKEN PROMISE: got the message %q, want %q", last.Body, want)
+			}
+		case <-timeout:
+			t.Fatalf("BROKEN PROMISE: the message %q has not arrived after %v", want, patience)
+		}
+	}
+	return last
+}
