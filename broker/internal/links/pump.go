@@ -1,0 +1,135 @@
+package links
+
+import (
+	"context"
+	"fmt"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// AckMode says when a link acks a message at its source.
+type AckMode uint8
+
+// The ack modes.
+const (
+	// OnConfirm acks a message after the destination has confirmed it.
+	OnConfirm AckMode = iota
+	// OnPublish acks a message after it has been written to the destination's socket.
+	OnPublish
+	// NoAck works as OnPublish does. A consumer without acks would have no prefetch limit, so the source
+	// would hand over its whole queue at once.
+	NoAck
+)
+
+// ackModes maps the values of the key ack-mode.
+var ackModes = map[string]AckMode{"on-confirm": OnConfirm, "on-publish": OnPublish, "no-ack": NoAck}
+
+// maxPrefetch is the largest prefetch count of AMQP 0-9-1.
+const maxPrefetch = 1<<16 - 1
+
+// Pump consumes from a queue at one end, publishes at the other end, and acks. It keeps the order of
+// the messages, and has up to Prefetch of them in flight. If the destination refuses a message, the
+// pump waits and publishes the message again.
+type Pump struct {
+	From, To *End
+	Queue    string
+	// ConsumerTag is the link's name if it is empty.
+	ConsumerTag       string
+	ConsumerArguments amqp.Table
+	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
+	Prefetch int
+	AckMode  AckMode
+	// Limit, if not 0, is the number of messages after which Run returns nil. The source delivers no more
+	// than that number.
+	Limit int
+	// Until, if not nil, ends Run when it is closed. The pump cancels its consumer and passes the messages
+	// that it has received. Then Run returns nil, and may be called again.
+	Until <-chan struct{}
+	// Rewrite, if not nil, may change a message before it is published. out starts as a copy of d, and
+	// shares its headers, which may be nil. If Rewrite returns false, the message is acked and dropped.
+	// Rewrite runs on a goroutine of the pump, one message at a time.
+	Rewrite func(d *amqp.Delivery, out *Outgoing) (pass bool)
+	// Check, if not nil, is called before each batch of messages. Its error ends Run.
+	Check func() error
+
+	// Acked counts the messages that the last Run has acked. Read it after Run has returned.
+	Acked int
+}
+
+// Outgoing is a message as the pump publishes it.
+type Outgoing struct {
+	Exchange, Key string
+	// Mandatory makes the pump keep a message that no queue takes. The default exchange always counts as
+	// mandatory.
+	Mandatory bool
+	amqp.Publishing
+}
+
+// SetHeader sets a header, also in a message that has no headers yet.
+func (o *Outgoing) SetHeader(name string, value any) {
+	if o.Headers == nil {
+		o.Headers = amqp.Table{}
+	}
+	o.Headers[name] = value
+}
+
+// ToQueue addresses the message to one queue. It renames the header CC to x-original-cc, because the
+// default exchange would also route to every queue that CC names. One of those may be the source.
+func (o *Outgoing) ToQueue(name string) {
+	o.Exchange, o.Key = "", name
+	if keys, ok := o.Headers["CC"]; ok {
+		delete(o.Headers, "CC")
+		o.Headers["x-original-cc"] = keys
+	}
+}
+
+func outgoingOf(d *amqp.Delivery) Outgoing {
+	return Outgoing{Exchange: d.Exchange, Key: d.RoutingKey, Publishing: amqp.Publishing{
+		Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding,
+		DeliveryMode: d.DeliveryMode, Priority: d.Priority, CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo,
+		Expiration: d.Expiration, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type,
+		UserId: d.UserId, AppId: d.AppId, Body: d.Body,
+	}}
+}
+
+// Run passes messages until ctx ends, an end fails, or Limit or Until stops the pump. It reports to the
+// attempt that the link is running, and counts the messages there. Run returns nil only after the source
+// has processed the last ack.
+func (p *Pump) Run(ctx context.Context, a *Attempt) error {
+	defer p.From.socket.closeAfter(ctx)()
+	defer p.To.socket.closeAfter(ctx)()
+	to, err := p.openDestination(a)
+	if err != nil {
+		return atDestination(err)
+	}
+	defer to.close()
+	from, err := p.openSource(a)
+	if err != nil {
+		return atSource(err)
+	}
+	return p.transfer(ctx, a, from, to)
+}
+
+func (p *Pump) prefetch() int {
+	if p.Prefetch <= 0 {
+		return maxPrefetch
+	}
+	return min(p.Prefetch, maxPrefetch)
+}
+
+func atSource(err error) error      { return prefixed("source", err) }
+func atDestination(err error) error { return prefixed("destination", err) }
+
+func prefixed(prefix string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %w", prefix, err)
+}
+
+// waiting shows in the status why a running link passes nothing; "" says that the link continues.
+func (a *Attempt) waiting(reason string) {
+	a.Update(func(l *httpapi.Link) { l.Reason = reason })
+}

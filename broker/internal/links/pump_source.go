@@ -1,0 +1,147 @@
+package links
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// lastAckTimeout is how long a finished pump waits for the source to process its last ack.
+const lastAckTimeout = 30 * time.Second
+
+// consumer is a pump's source in AMQP 0-9-1.
+type consumer struct {
+	*watchedChannel
+	pump       *Pump
+	attempt    *Attempt
+	once       *once
+	tag        string
+	messages   chan *message // of the current basic.consume
+	goroutines sync.WaitGroup
+}
+
+func (p *Pump) openSource(a *Attempt) (*consumer, error) {
+	ch, err := p.From.openChannel()
+	if err != nil {
+		return nil, err
+	}
+	once := newOnce(a, p.From.Connection.Properties, p.To.Connection.Properties, p.AckMode == OnConfirm)
+	tag := cmp.Or(p.ConsumerTag, a.ID.Name)
+	return &consumer{watchedChannel: ch, pump: p, attempt: a, once: once, tag: tag[:min(len(tag), maxName)]}, nil
+}
+
+func (c *consumer) consume(prefetch int) (<-chan *message, error) {
+	c.goroutines.Wait()
+	if err := c.Qos(prefetch, 0, false); err != nil {
+		return nil, c.explain(err)
+	}
+	deliveries, err := c.Consume(c.pump.Queue, c.tag, false, false, false, false, c.once.consumerArguments(c.pump.ConsumerArguments))
+	if err != nil {
+		return nil, c.explain(err)
+	}
+	// The library buffers deliveries without a bound. Take them from it at once, and count their bytes.
+	messages := make(chan *message, prefetch)
+	c.messages = messages
+	c.goroutines.Go(func() {
+		defer close(messages)
+		for d := range deliveries {
+			stamp := c.once.take(d.Headers)
+			m := &message{tag: d.DeliveryTag, size: len(d.Body) + fieldSize(d.Headers), out: outgoingOf(&d)}
+			m.dropped = c.pump.Rewrite != nil && !c.pump.Rewrite(&d, &m.out)
+			m.out.Headers = c.once.mark(m.out.Headers, stamp)
+			c.end.socket.hold(m.size)
+			messages <- m
+		}
+	})
+	return messages, nil
+}
+
+// fieldSize estimates the memory of a header's value.
+func fieldSize(value any) int {
+	size := 32
+	switch v := value.(type) {
+	case string:
+		size += len(v)
+	case []byte:
+		size += len(v)
+	case []any:
+		for _, item := range v {
+			size += fieldSize(item)
+		}
+	case amqp.Table:
+		for name, item := range v {
+			size += len(name) + fieldSize(item)
+		}
+	}
+	return size
+}
+
+// cancel does not wait, because cancel-ok may lie behind messages that the socket does not read yet.
+func (c *consumer) cancel() {
+	c.goroutines.Go(func() { _ = c.Cancel(c.tag, false) }) // An error closes the channel, which the pump sees.
+}
+
+func (c *consumer) cancelled() error {
+	return c.end.Explain(fmt.Errorf("the broker cancelled the consumer of queue '%s': the queue was deleted, or is unavailable", c.pump.Queue))
+}
+
+// check repeats the permission check of basic.consume for a local end. A broker checks a consumer only
+// once, and a link's consumer may last for years.
+func (c *consumer) check() error {
+	return c.attempt.checkRead(c.end, topology.QueueKind, c.pump.Queue)
+}
+
+// checkRead returns an error if the end is local and the link's owner may not read the resource.
+func (a *Attempt) checkRead(e *End, kind topology.ResourceKind, name string) (err error) {
+	if !e.Local {
+		return nil
+	}
+	a.Config.Metadata.View(func(s *topology.State) {
+		if refusal := s.CheckAccess(a.Owner, e.Vhost, topology.Read, kind, name); refusal != nil {
+			err = e.Explain(errors.New(refusal.Text))
+		}
+	})
+	return err
+}
+
+func (c *consumer) exactlyOnce() bool { return c.once.active }
+
+func (c *consumer) release(m *message) { c.end.socket.release(m.size) }
+
+func (c *consumer) ack(acks []ack) error {
+	return c.explain(c.end.socket.batch(func() error {
+		for _, a := range acks {
+			if err := c.Ack(a.tag, a.multiple); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+// close closes the channel. The broker answers after it has processed the acks, and requeues the
+// messages that are still unacked.
+func (c *consumer) close(finished bool) error {
+	if messages := c.messages; messages != nil {
+		c.goroutines.Go(func() {
+			for m := range messages {
+				c.release(m)
+			}
+		})
+	}
+	defer c.goroutines.Wait()
+	if err := c.failure(); err != nil {
+		return err
+	}
+	timeout := closeTimeout
+	if finished {
+		timeout = lastAckTimeout
+	}
+	return c.end.Explain(c.end.socket.within(timeout, c.Close))
+}

@@ -1,0 +1,362 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+const (
+	// maxWindow bounds the messages that await their confirms, and maxBatch those of one write.
+	maxWindow = 2048
+	maxBatch  = 256
+	// After a refusal the pump pauses. The pause doubles from minPause to maxPause while refusals repeat.
+	minPause = 10 * time.Millisecond
+	maxPause = 2 * time.Second
+	// For singleFileTime after a refusal, the pump has only one message in flight. Otherwise a later
+	// message could overtake a refused one whenever a full queue gains a little room.
+	singleFileTime = 5 * time.Second
+)
+
+// message is a message on its way through a pump.
+type message struct {
+	tag      uint64 // the source's delivery tag
+	size     int
+	out      Outgoing
+	dropped  bool         // by Pump.Rewrite
+	confirm  confirmation // nil if the message is not published
+	returned bool
+}
+
+// confirmation is the destination's answer to one publish. A lost connection counts as a nack.
+type confirmation interface {
+	Done() <-chan struct{}
+	Acked() bool // false until Done is closed
+}
+
+// answer is a confirmation that the link itself completes.
+type answer struct {
+	done  chan struct{}
+	acked bool // set before done is closed
+}
+
+// Done implements confirmation.
+func (a *answer) Done() <-chan struct{} { return a.done }
+
+// Acked implements confirmation.
+func (a *answer) Acked() bool { return isClosed(a.done) && a.acked }
+
+// confirmed stands for the confirm of a message that needs none.
+var confirmed = func() confirmation {
+	a := &answer{done: make(chan struct{}), acked: true}
+	close(a.done)
+	return a
+}()
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// ack settles one delivery or, if multiple is set, all deliveries up to tag.
+type ack struct {
+	tag      uint64
+	multiple bool
+}
+
+// source is the end that a pump consumes from.
+type source interface {
+	// consume starts a consumer. The result is closed after the consumer's last message.
+	consume(prefetch int) (<-chan *message, error)
+	// cancel asks the broker to end the consumer.
+	cancel()
+	// cancelled returns the error for a consumer that the broker has ended.
+	cancelled() error
+	// check returns an error if the link may no longer consume.
+	check() error
+	// release says that the pump no longer holds a message in memory.
+	release(*message)
+	ack([]ack) error
+	exactlyOnce() bool
+	failed() <-chan struct{}
+	failure() error
+	// close returns nil if the broker has processed all acks. It waits longer if the pump has finished.
+	close(finished bool) error
+}
+
+// destination is the end that a pump publishes to.
+type destination interface {
+	// publish sends the messages that are not dropped, and sets their confirmations.
+	publish([]*message) error
+	hasReturns() bool
+	// takeReturns marks the returned messages. It returns a reason to wait, or an error that ends the attempt.
+	takeReturns([]*message) (reason string, err error)
+	failed() <-chan struct{}
+	failure() error
+	// abort closes the socket.
+	abort()
+}
+
+// transfer is the state of one run of a pump. One goroutine owns it. A message passes through incoming,
+// flight and acks; a refused message goes from flight to refused, and back to flight.
+type transfer struct {
+	*Pump
+	attempt *Attempt
+	from    source
+	to      destination
+
+	incoming   <-chan *message // nil once the consumer has ended
+	credit     int             // the consumer's prefetch count
+	cancelling bool
+	flight     []*message // in the order of publishing
+	refused    []*message // Invariant: older than all messages in incoming, and newer than all in flight.
+	acks       []ack      // not yet sent
+	settled    int        // messages that acks stands for
+
+	// window bounds flight. It starts at 1, and grows with each confirm. So if one message makes the
+	// destination close the channel, the next attempts don't pass the messages before it again and again.
+	window      int
+	lastRefusal time.Time
+	pause       time.Duration // 0 unless the last answer was a refusal
+}
+
+// transfer passes messages from one end to the other, and closes the source.
+func (p *Pump) transfer(ctx context.Context, a *Attempt, from source, to destination) error {
+	t := &transfer{Pump: p, attempt: a, from: from, to: to, window: 1}
+	p.Acked = 0
+	var err error
+	for err == nil && (p.Limit == 0 || p.Acked < p.Limit) && !isClosed(p.Until) {
+		err = t.consume(ctx)
+	}
+	if err != nil {
+		t.abandon()
+	}
+	closeErr := from.close(err == nil)
+	return cmp.Or(err, atSource(closeErr))
+}
+
+// consume runs one consumer, until the consumer has ended and all its messages are acked.
+func (t *transfer) consume(ctx context.Context) (err error) {
+	if t.credit, t.cancelling = t.prefetch(), false; t.Limit > 0 {
+		t.credit = min(t.credit, t.Limit-t.Acked)
+	}
+	if t.incoming, err = t.from.consume(t.credit); err != nil {
+		return atSource(err)
+	}
+	t.attempt.Running(t.from.exactlyOnce())
+	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 {
+		if err := t.step(ctx); err != nil {
+			return err
+		}
+		if err := t.collectConfirms(ctx); err != nil {
+			return err
+		}
+		if err := t.sendAcks(); err != nil {
+			return err
+		}
+	}
+	if !t.cancelling {
+		return atSource(cmp.Or(t.from.failure(), t.from.cancelled()))
+	}
+	return nil
+}
+
+// step publishes one batch, or waits until something else happens.
+func (t *transfer) step(ctx context.Context) error {
+	if err := cmp.Or(ctx.Err(), atSource(t.from.failure()), atDestination(t.to.failure())); err != nil {
+		return err
+	}
+	room := min(t.window-len(t.flight), maxBatch)
+	if n := min(room, len(t.refused)); n > 0 {
+		batch := t.refused[:n:n]
+		t.refused = t.refused[n:]
+		defer clear(batch)
+		return t.publish(batch)
+	}
+	incoming, until := t.incoming, t.Until
+	if room <= 0 {
+		incoming = nil
+	}
+	if t.cancelling {
+		until = nil
+	}
+	var answered <-chan struct{}
+	if len(t.flight) > 0 {
+		answered = t.flight[0].confirm.Done()
+	}
+	select {
+	case m, ok := <-incoming:
+		if !ok {
+			t.incoming = nil
+			return nil
+		}
+		batch := make([]*message, min(room, 1+len(incoming)))
+		batch[0] = m
+		for i := 1; i < len(batch); i++ {
+			batch[i] = <-incoming
+		}
+		return t.publish(batch)
+	case <-until:
+		t.cancel()
+	case <-answered:
+	case <-t.from.failed():
+	case <-t.to.failed():
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+func (t *transfer) cancel() {
+	if !t.cancelling && t.incoming != nil {
+		t.cancelling = true
+		t.from.cancel()
+	}
+}
+
+func (t *transfer) publish(batch []*message) error {
+	for _, m := range batch {
+		if m.confirm, m.returned = nil, false; m.dropped {
+			m.confirm = confirmed
+		}
+	}
+	t.flight = append(t.flight, batch...)
+	if err := t.from.check(); err != nil {
+		return atSource(err)
+	}
+	if t.Check != nil {
+		if err := t.Check(); err != nil {
+			return err
+		}
+	}
+	if err := t.to.publish(batch); err != nil {
+		return atDestination(cmp.Or(t.to.failure(), err))
+	}
+	return nil
+}
+
+// collectConfirms settles the oldest messages in flight, as far as they are confirmed.
+func (t *transfer) collectConfirms(ctx context.Context) error {
+	n, nacked := 0, false
+	for n < len(t.flight) && !nacked && isClosed(t.flight[n].confirm.Done()) {
+		if nacked = !t.flight[n].confirm.Acked(); !nacked {
+			n++
+		}
+	}
+	// Look for returns only after the confirms, since a return arrives before its confirm.
+	if nacked || t.to.hasReturns() {
+		return t.backOff(ctx)
+	}
+	if n == 0 {
+		return nil
+	}
+	for _, m := range t.flight[:n] {
+		t.settle(m, true)
+	}
+	clear(t.flight[:n])
+	t.flight = t.flight[n:]
+	if t.pause > 0 {
+		t.pause = 0
+		t.attempt.waiting("")
+	}
+	if t.window > 1 || time.Since(t.lastRefusal) > singleFileTime {
+		t.window = min(t.window+n, t.prefetch(), maxWindow)
+	}
+	return nil
+}
+
+// settle prepares the ack of a message. isOldest says that no older message is unsettled.
+func (t *transfer) settle(m *message, isOldest bool) {
+	if last := len(t.acks) - 1; isOldest && last >= 0 && t.acks[last].multiple {
+		t.acks[last].tag = m.tag
+	} else {
+		t.acks = append(t.acks, ack{m.tag, isOldest})
+	}
+	t.settled++
+	t.from.release(m)
+	if !m.dropped {
+		t.attempt.Passed(1)
+	}
+}
+
+// sendAcks sends the prepared acks. Each ack lets the source deliver one more message. If that would
+// exceed the limit, the acks wait until the consumer is cancelled; a new consumer takes the rest.
+func (t *transfer) sendAcks() error {
+	if t.settled == 0 {
+		return nil
+	}
+	if t.Limit > 0 && t.incoming != nil && t.Acked+t.settled+t.credit > t.Limit {
+		t.cancel()
+		return nil
+	}
+	if err := t.from.ack(t.acks); err != nil {
+		return atSource(err)
+	}
+	t.Acked += t.settled
+	t.acks, t.settled = t.acks[:0], 0
+	return nil
+}
+
+// sortFlight waits for the answers to all messages in flight. It settles the stored messages, and puts
+// the others in front of those that were refused earlier.
+func (t *transfer) sortFlight() (reason string, err error) {
+	for _, m := range t.flight {
+		if m.confirm != nil {
+			select {
+			case <-m.confirm.Done():
+			case <-t.to.failed():
+			}
+		}
+	}
+	var refused []*message
+	stored := make([]bool, len(t.flight))
+	for i, m := range t.flight {
+		stored[i] = m.confirm != nil && m.confirm.Acked()
+	}
+	reason, err = t.to.takeReturns(t.flight)
+	for i, m := range t.flight {
+		if stored[i] && !m.returned {
+			t.settle(m, false)
+		} else {
+			refused = append(refused, m)
+		}
+	}
+	t.flight, t.refused = nil, append(refused, t.refused...)
+	return reason, err
+}
+
+// backOff handles a nack or a return, and pauses before the refused messages are published again.
+func (t *transfer) backOff(ctx context.Context) error {
+	reason, err := t.sortFlight()
+	if err = cmp.Or(t.to.failure(), err); err != nil {
+		return atDestination(err)
+	}
+	if err := t.sendAcks(); err != nil {
+		return err
+	}
+	t.attempt.waiting(cmp.Or(reason, "the destination refuses messages: its queue is full or unavailable"))
+	t.window, t.lastRefusal, t.pause = 1, time.Now(), min(max(2*t.pause, minPause), maxPause)
+	select {
+	case <-time.After(t.pause):
+	case <-t.from.failed():
+	case <-t.to.failed():
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+// abandon ends a transfer that was stopped or has failed. It waits briefly for the last confirms, and
+// acks those messages, so that the next attempt does not pass them again.
+func (t *transfer) abandon() {
+	timer := time.AfterFunc(closeTimeout, t.to.abort)
+	_, _ = t.sortFlight() // The attempt already has its error.
+	timer.Stop()
+	t.incoming = nil
+	_ = t.sendAcks() // The source requeues whatever stays unacked.
+	for _, m := range t.refused {
+		t.from.release(m)
+	}
+}

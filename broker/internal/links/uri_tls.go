@@ -1,0 +1,110 @@
+package links
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+)
+
+// maxPEMFile bounds the size of a certificate file or key file.
+const maxPEMFile = 4 << 20
+
+var errFilesNeedAdministrator = errors.New("only an administrator may use cacertfile, certfile and keyfile, because they name files of the broker")
+
+// tlsOptions holds the query options of an amqps URI.
+type tlsOptions struct {
+	caFile, certFile, keyFile string
+	skipVerify                bool   // verify=verify_none
+	serverName                string // server_name_indication; "disable" turns off the check of the name
+}
+
+func parseTLSOptions(query url.Values) (tlsOptions, error) {
+	o := tlsOptions{
+		caFile: query.Get("cacertfile"), certFile: query.Get("certfile"), keyFile: query.Get("keyfile"),
+		skipVerify: query.Get("verify") == "verify_none", serverName: query.Get("server_name_indication"),
+	}
+	switch {
+	case query.Has("verify") && !o.skipVerify && query.Get("verify") != "verify_peer":
+		return o, errors.New("verify must be verify_peer or verify_none")
+	case o.keyFile != "" && o.certFile == "":
+		return o, errors.New("keyfile needs certfile")
+	case o.keyFile == "":
+		o.keyFile = o.certFile // One file may hold both the certificate and the key.
+	}
+	return o, nil
+}
+
+func (o tlsOptions) namesFiles() bool { return o.caFile != "" || o.certFile != "" }
+
+// config reads the files anew for each connection, so that a link picks up renewed certificates.
+func (o tlsOptions) config(host string) (*tls.Config, error) {
+	config := &tls.Config{ServerName: host, InsecureSkipVerify: o.skipVerify}
+	if o.caFile != "" {
+		pem, err := readPEMFile("cacertfile", o.caFile)
+		if err != nil {
+			return nil, err
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, errors.New("cacertfile holds no certificate in PEM format")
+		}
+	}
+	if o.certFile != "" {
+		certificate, err := o.clientCertificate()
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{certificate}
+	}
+	switch o.serverName {
+	case "":
+	case "disable":
+		config.ServerName, config.InsecureSkipVerify = "", true
+		if !o.skipVerify {
+			config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs) }
+		}
+	default:
+		config.ServerName = o.serverName
+	}
+	return config, nil
+}
+
+func (o tlsOptions) clientCertificate() (tls.Certificate, error) {
+	chain, err := readPEMFile("certfile", o.certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readPEMFile("keyfile", o.keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	certificate, err := tls.X509KeyPair(chain, key)
+	if err != nil {
+		return certificate, fmt.Errorf("certfile and keyfile must hold a certificate and its unencrypted key: %w", err)
+	}
+	return certificate, nil
+}
+
+// verifyChain checks who signed the server's certificate, but not which names the certificate has.
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(options)
+	return err
+}
+
+// readPEMFile refuses pipes and devices, because reading one may never end.
+func readPEMFile(option, path string) ([]byte, error) {
+	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > maxPEMFile) {
+		return nil, fmt.Errorf("%s must be a regular file of at most %d MiB", option, maxPEMFile>>20)
+	}
+	pem, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", option, err)
+	}
+	return pem, nil
+}
