@@ -37,6 +37,9 @@ func CheckVhost(v *Vhost) string {
 }
 
 func CheckUser(u *User) string {
+	if problem := CheckUserName(u.Name); problem != "" {
+		return problem
+	}
 	if problem := checkTexts(u.Name, u.Tags...); problem != "" {
 		return problem
 	}

@@ -248,7 +248,7 @@ func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 	if s.vhosts[vhost] == nil {
 		return NoSuchVhost(vhost)
 	}
-	if u := s.users[user]; u == nil || u.permissions[vhost] == nil {
+	if u := s.users[user]; (u == nil || u.permissions[vhost] == nil) && !s.isOperator(user) {
 		return VhostRefused(vhost, user)
 	}
 	return nil
@@ -266,6 +266,8 @@ func (s *State) CheckAccess(user, vhost string, action Action, kind ResourceKind
 		if p := u.permissions[vhost]; p != nil && p.patterns[action].matches(asked) {
 			return nil
 		}
+	} else if s.isOperator(user) {
+		return nil
 	}
 	return AccessRefused(action, kind, asked, vhost, user)
 }

@@ -178,7 +178,7 @@ func (s *Server) CloseOrphans(users, vhosts []string) {
 			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
 				deleted = "vhost '" + c.vhost + "' is deleted"
 			}
-			if state.User(c.user) == nil || slices.Contains(users, c.user) {
+			if state.Actor(c.user) == nil || slices.Contains(users, c.user) {
 				deleted = "user '" + c.user + "' is deleted"
 			}
 		})

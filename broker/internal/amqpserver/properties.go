@@ -27,7 +27,7 @@ func (c *connection) checkProperties(properties amqp.RawProperties) error {
 // impersonator reports whether the user may set user_id to another user's name.
 func (c *connection) impersonator() (yes bool) {
 	c.server.metadata.View(func(s *topology.State) {
-		if u := s.User(c.user); u != nil {
+		if u := s.Actor(c.user); u != nil {
 			yes = slices.Contains(u.Tags, "impersonator")
 		}
 	})

@@ -94,6 +94,9 @@ func (s *Source) failure(results []topology.OpResult, found func(*topology.State
 }
 
 func (s *Source) PutUser(ctx context.Context, u topology.User) (created bool, err error) {
+	if problem := topology.CheckUserName(u.Name); problem != "" {
+		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, problem)
+	}
 	_, exists := s.User(u.Name)
 	err = s.propose(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), u), foundUser(&u))
 	return !exists, err

@@ -1,0 +1,30 @@
+package topology
+
+// Operator owns the links that no user made: those of the definitions that a broker loads at its
+// start, and those that a tool makes with the token from the data directory. Both need control of
+// the broker's machine, so these links have all rights in all vhosts. Borrowing an administrator's
+// rights would not do: an administrator may lack permissions in the vhost, or be deleted later.
+//
+// Operator is not a user, so no client can log in with this name, and no new user may take it.
+const Operator = "(operator)"
+
+// isOperator reports whether name stands for Operator. If an older release has created a user of
+// that name, the name stands for the user.
+func (s *State) isOperator(name string) bool { return name == Operator && s.users[name] == nil }
+
+// Actor is like User, but also knows Operator. Use it for the owner of a link, and for the user of an
+// open connection. Never use it for a login.
+func (s *State) Actor(name string) *User {
+	if s.isOperator(name) {
+		return &User{Name: Operator, Tags: []string{Administrator, "impersonator"}}
+	}
+	return s.User(name)
+}
+
+// CheckUserName returns why no user may have the name, or "".
+func CheckUserName(name string) string {
+	if name == Operator {
+		return "the name " + Operator + " is reserved for the owner of links that no user made"
+	}
+	return ""
+}
