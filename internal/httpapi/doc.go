@@ -15,6 +15,6 @@
 //	exchange.go    GET /api/exchanges, GET /api/bindings
 //	connection.go  GET /api/connections, GET /api/channels
 //	user.go        GET /api/users, GET /api/permissions, GET /api/vhosts
-//	link.go        GET /api/links
+//	link.go        GET /api/links, GET /api/shovels, GET /api/federation-links
 //	stats.go       the message_stats of overview, queues and channels
 package httpapi

@@ -1,6 +1,10 @@
 package httpapi
 
-import "time"
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
 
 // Link is the status of a shovel, a federation link or a move. It is a MirrorMQ extension. No field
 // ever holds a password.
@@ -57,3 +61,59 @@ const (
 
 // Down reports whether the link should pass messages but can't.
 func (l *Link) Down() bool { return l.State != LinkRunning && l.State != LinkStarting }
+
+// Compare orders links by vhost, kind, name and upstream.
+func (l *Link) Compare(other *Link) int {
+	return cmp.Or(cmp.Compare(l.Vhost, other.Vhost), cmp.Compare(l.Kind, other.Kind), cmp.Compare(l.Name, other.Name), cmp.Compare(l.Upstream, other.Upstream))
+}
+
+// String names the link for people.
+func (l *Link) String() string {
+	if l.Upstream != "" {
+		return fmt.Sprintf("federated %s '%s' from '%s' in vhost '%s'", l.Kind, l.Name, l.Upstream, l.Vhost)
+	}
+	return fmt.Sprintf("%s '%s' in vhost '%s'", l.Kind, l.Name, l.Vhost)
+}
+
+// Shovel is the status of a shovel, in RabbitMQ's form. Only a running shovel shows its ends.
+type Shovel struct {
+	Node      string `json:"node"`
+	Timestamp string `json:"timestamp"` // when the shovel entered its state, in UTC
+	Vhost     string `json:"vhost"`
+	Name      string `json:"name"`
+	Type      string `json:"type"`
+	State     string `json:"state"` // "starting", "running" or "terminated"
+	Reason    string `json:"reason,omitempty"`
+
+	SourceURI           string  `json:"src_uri,omitempty"`
+	SourceProtocol      string  `json:"src_protocol,omitempty"`
+	SourceQueue         string  `json:"src_queue,omitempty"`
+	SourceExchange      string  `json:"src_exchange,omitempty"`
+	SourceKey           string  `json:"src_exchange_key,omitempty"`
+	SourceAddress       string  `json:"src_address,omitempty"`
+	DestinationURI      string  `json:"dest_uri,omitempty"`
+	DestinationProtocol string  `json:"dest_protocol,omitempty"`
+	DestinationQueue    string  `json:"dest_queue,omitempty"`
+	DestinationExchange string  `json:"dest_exchange,omitempty"`
+	DestinationKey      string  `json:"dest_exchange_key,omitempty"`
+	DestinationAddress  string  `json:"dest_address,omitempty"`
+	Forwarded           *uint64 `json:"forwarded,omitempty"`
+}
+
+// FederationLink is the status of a federation link, in RabbitMQ's form.
+type FederationLink struct {
+	Node             string `json:"node"`
+	Exchange         string `json:"exchange,omitempty"`
+	UpstreamExchange string `json:"upstream_exchange,omitempty"`
+	Queue            string `json:"queue,omitempty"`
+	UpstreamQueue    string `json:"upstream_queue,omitempty"`
+	ConsumerTag      string `json:"consumer_tag,omitempty"`
+	Type             string `json:"type"` // "exchange" or "queue"
+	Vhost            string `json:"vhost"`
+	Upstream         string `json:"upstream"`
+	ID               string `json:"id"`
+	Status           string `json:"status"` // "starting", "running" or "error"
+	Error            string `json:"error,omitempty"`
+	URI              string `json:"uri"`
+	Timestamp        string `json:"timestamp"` // when the link entered its state, in UTC
+}

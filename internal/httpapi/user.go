@@ -34,16 +34,6 @@ type Parameter struct {
 	Name      string          `json:"name"`
 }
 
-// Shovel is the status of a shovel.
-type Shovel struct {
-	Node   string `json:"node"`
-	Vhost  string `json:"vhost"`
-	Name   string `json:"name"`
-	Type   string `json:"type"`
-	State  string `json:"state"`
-	Reason string `json:"reason"`
-}
-
 // GlobalParameter is a parameter of the whole cluster.
 type GlobalParameter struct {
 	Name  string          `json:"name"`

@@ -41,7 +41,7 @@ var below = map[string][]string{
 	"broker/internal/relocation":  {"gateway", "raftgroup"},
 	"broker/internal/backups":     {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
-	"broker/internal/definitions": {"lifecycle", "metadata", "queueargs", "raftgroup"},
+	"broker/internal/definitions": {"lifecycle", "links", "metadata", "queueargs", "raftgroup"},
 	"broker/internal/management":  {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "links", "listeners", "membership", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/metrics":     {},
 	"broker/internal/links":       {},

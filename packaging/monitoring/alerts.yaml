@@ -42,6 +42,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} blocks publishers for want of memory or disk space"
+      - alert: MirrorMQLinkDown
+        expr: max without (instance) (mirrormq_link_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link of {{ $labels.kind }} {{ $labels.name }} in vhost {{ $labels.vhost }} is down: mirrormq status says why"
       - alert: MirrorMQSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(mirrormq_log_fsync_duration_seconds_bucket[5m]))) > 0.5
         for: 10m

@@ -10,19 +10,18 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// These parameter components get special handling. Parameters of other components are only stored.
+// These parameter components get special handling. So do those of links. Other parameters are only
+// stored.
 const (
 	policyComponent  = "policy" // can't be set as a parameter
 	operatorPolicies = "operator_policy"
 	vhostLimits      = "vhost-limits" // one per vhost, named vhostLimitsName
 	vhostLimitsName  = "limits"
-	shovels          = "shovel"
-
-	federationUpstreams = "federation-upstream"
 )
 
 func (s *Server) parameterRoutes() []route {
@@ -39,11 +38,6 @@ func (s *Server) parameterRoutes() []route {
 		{"global-parameters/*", policymaking, map[string]handler{
 			http.MethodGet: s.globalParameter, http.MethodPut: s.putGlobalParameter, http.MethodDelete: s.deleteGlobalParameter,
 		}},
-		{"shovels", monitoring, map[string]handler{http.MethodGet: s.shovels}},
-		{"shovels/*", monitoring, map[string]handler{http.MethodGet: s.shovels}},
-		{"shovels/vhost/*/*", managing, map[string]handler{
-			http.MethodGet: s.only(monitoring, s.shovel), http.MethodDelete: s.only(policymaking, s.deleteShovel),
-		}},
 	}
 }
 
@@ -51,10 +45,24 @@ func newParameterView(p *topology.Parameter) httpapi.Parameter {
 	return httpapi.Parameter{Value: json.RawMessage(p.Value), Vhost: p.Vhost, Component: p.Component, Name: p.Name}
 }
 
+// parameterView returns the view function for a request. Only administrators see the secrets in URIs.
+func parameterView(r *http.Request) func(*topology.Parameter) httpapi.Parameter {
+	if viewerOf(r).has(administrating) {
+		return newParameterView
+	}
+	return func(p *topology.Parameter) httpapi.Parameter {
+		shown := *p
+		shown.Value = links.HideSecrets(shown)
+		return newParameterView(&shown)
+	}
+}
+
 // allParameters returns the parameters of all vhosts. As in RabbitMQ, they include limits and
-// operator policies.
+// operator policies. They omit moves, so that an import of definitions does not repeat a move.
 func (s *Server) allParameters() []topology.Parameter {
-	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool { return p.Vhost != "" && p.Component != "" })
+	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
+		return p.Vhost != "" && p.Component != "" && p.Component != topology.MoveComponent
+	})
 	for of, limits := range s.config.Source.Limits() {
 		if !of.User {
 			list = append(list, topology.Parameter{Vhost: of.Name, Component: vhostLimits, Name: vhostLimitsName, Value: string(marshal(limits))})
@@ -80,7 +88,7 @@ func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []strin
 	list := filter(s.allParameters(), func(p *topology.Parameter) bool {
 		return (len(args) == 0 || p.Component == args[0]) && (len(args) < 2 || p.Vhost == args[1]) && mayAccess(p.Vhost)
 	})
-	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, newParameterView)
+	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, parameterView(r))
 }
 
 func (s *Server) findParameter(at topology.Parameter) *topology.Parameter {
@@ -99,7 +107,7 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 		return
 	}
 	if p := s.findParameter(topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); p != nil {
-		writeObject(w, r, newParameterView(p))
+		writeObject(w, r, parameterView(r)(p))
 	} else {
 		notFound(w)
 	}
@@ -126,16 +134,30 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 		return
 	}
 	p.Value = string(value)
-	if problem := parameterProblem(&p); problem != "" {
+	if problem := cmp.Or(linkProblem(p, viewerOf(r)), parameterProblem(&p)); problem != "" {
 		badRequest(w, problem)
 		return
+	}
+	if links.IsComponent(p.Component) {
+		p.Owner = viewerOf(r).owner()
 	}
 	s.change(w, r, "parameter put over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
 		return s.keepParameter(r.Context(), p)
 	})
 }
 
-// parameterProblem returns why the parameter is invalid, or "" if it is valid.
+// linkProblem returns why the viewer may not put a parameter that defines links, or "".
+func linkProblem(p topology.Parameter, v *viewer) string {
+	if p.Component == topology.MoveComponent {
+		return "moves may not be set using this method"
+	}
+	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
+		return invalid(problem)
+	}
+	return ""
+}
+
+// parameterProblem returns why neither a PUT nor an import may store the parameter, or "".
 func parameterProblem(p *topology.Parameter) string {
 	switch p.Component {
 	case policyComponent:
@@ -146,14 +168,14 @@ func parameterProblem(p *topology.Parameter) string {
 	case vhostLimits:
 		_, problem := parameterLimits(p)
 		return problem
-	case federationUpstreams:
+	case topology.UpstreamComponent:
 		return upstreamProblem(p)
 	}
 	return ""
 }
 
-// upstreamProblem returns why RabbitMQ would reject a federation upstream, or "". MirrorMQ stores
-// upstreams but does not connect to them.
+// upstreamProblem returns why the uri of a federation upstream is invalid, or "". No release has
+// stored such an upstream, so an import may refuse it.
 func upstreamProblem(p *topology.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {
@@ -294,37 +316,4 @@ func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, a
 	s.change(w, r, "global parameter deleted over http", args[0], func(r *http.Request) (bool, error) {
 		return false, s.config.Source.DeleteParameter(r.Context(), topology.Parameter{Name: args[0]})
 	})
-}
-
-// shovels lists the shovels that are stored as parameters. MirrorMQ does not run them.
-func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
-		return
-	}
-	mayAccess := viewerOf(r).cachedMayAccess()
-	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
-		return p.Component == shovels && (len(args) == 0 || p.Vhost == args[0]) && mayAccess(p.Vhost)
-	})
-	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, s.shovelView)
-}
-
-func (s *Server) shovelView(p *topology.Parameter) httpapi.Shovel {
-	return httpapi.Shovel{
-		Node: s.self(), Vhost: p.Vhost, Name: p.Name, Type: "dynamic", State: "terminated", Reason: "MirrorMQ keeps shovels and runs none",
-	}
-}
-
-func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkVhost(w, r, args[0]) {
-		return
-	}
-	if p := s.findParameter(topology.Parameter{Component: shovels, Vhost: args[0], Name: args[1]}); p != nil {
-		writeObject(w, r, s.shovelView(p))
-	} else {
-		notFound(w)
-	}
-}
-
-func (s *Server) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {
-	s.deleteParameter(w, r, []string{shovels, args[0], args[1]})
 }

@@ -135,3 +135,18 @@ func (f *fakeSource) Browse(context.Context, string, httpapi.QueueName, messages
 func (f *fakeSource) MoveMessages(_ context.Context, m messages.Move) (messages.Moved, error) {
 	return messages.Moved{Moved: 1}, f.change(fmt.Sprintf("move %+v", m))
 }
+
+// fakeLinks holds the links that the topology plans, and those that the broker runs.
+type fakeLinks struct {
+	planned, running []httpapi.Link
+	restarted        []string // the link's name and the user of each restart
+}
+
+func (f *fakeLinks) PlannedLinks() []httpapi.Link  { return slices.Clone(f.planned) }
+func (f *fakeLinks) RunningLinks() []httpapi.Link  { return slices.Clone(f.running) }
+func (f *fakeLinks) ReportedLinks() []httpapi.Link { return slices.Clone(f.running) }
+
+func (f *fakeLinks) RestartLink(_ context.Context, id topology.LinkID, user string, _ bool) error {
+	f.restarted = append(f.restarted, id.Name+" by "+user)
+	return nil
+}

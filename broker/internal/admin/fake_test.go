@@ -38,6 +38,7 @@ type fakeSource struct {
 	transferError  error
 	fakeAccess
 	fakeRules
+	fakeLinks
 	fakeBackups
 	fakeOthers
 	queueList      []httpapi.Queue

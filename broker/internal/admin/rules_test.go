@@ -14,7 +14,8 @@ func TestLimitAndParameterRoutesCheckUserRights(t *testing.T) {
 	f.users = append(f.users, topology.User{Name: "monitor", Tags: []string{"monitoring"}})
 	f.permissions = append(f.permissions, topology.Permission{User: "monitor", Vhost: "/"})
 	s := newServer(f)
-	const shovel = `{"value":{"src-uri":"amqp://"}}`
+	const value = `{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}`
+	const shovel = `{"value":` + value + `}`
 	play(t, s, "guest", []exchange{
 		{"PUT", "vhost-limits/%2f/max-queues", `{"value":5}`, 204, ""},
 		{"PUT", "vhost-limits/other/max-queues", `{"value":6}`, 204, ""},
@@ -30,11 +31,11 @@ func TestLimitAndParameterRoutesCheckUserRights(t *testing.T) {
 		{"DELETE", "parameters/operator_policy/%2f/p", "", 401, "Not administrator user"},
 		{"PUT", "parameters/shovel/%2f/s", shovel, 201, ""},
 		{"PUT", "parameters/shovel/other/s", shovel, 401, "access virtual host"},
-		{"GET", "parameters/shovel", "", 200, `[{"value":{"src-uri":"amqp://"},"vhost":"/","component":"shovel","name":"s"}]`},
+		{"GET", "parameters/shovel", "", 200, `[{"value":` + value + `,"vhost":"/","component":"shovel","name":"s"}]`},
 		{"GET", "topic-permissions", "", 401, "Not administrator user"},
 	})
 	play(t, s, "monitor", []exchange{
-		{"GET", "shovels", "", 200, `"name":"s","type":"dynamic","state":"terminated"`},
+		{"GET", "shovels", "", 200, `[]`},
 		{"DELETE", "shovels/vhost/%2f/s", "", 401, "Not policymaker user"},
 		{"POST", "queues/%2f/q/actions", `{"action":"sync"}`, 401, "Not administrator user"},
 	})

@@ -79,6 +79,7 @@ type Source interface {
 
 	Access
 	Rules
+	Links
 	Importer
 	Backups
 	Others
@@ -150,7 +151,8 @@ type Rules interface {
 
 	// Parameters returns all vhost parameters and global parameters.
 	Parameters() []topology.Parameter
-	// PutParameter creates or updates a parameter. It returns ErrNotFound if there is no such vhost.
+	// PutParameter creates or updates a parameter, with its owner. It returns ErrNotFound if there is
+	// no such vhost.
 	PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error)
 	// DeleteParameter deletes a parameter. It ignores p.Value.
 	DeleteParameter(ctx context.Context, p topology.Parameter) error
@@ -162,6 +164,17 @@ type Rules interface {
 	// DeleteTopicPermission removes a user's topic permission for one exchange. If exchange is nil, it
 	// removes the user's topic permissions for all exchanges of the vhost.
 	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
+}
+
+// Links is the part of a Source that knows shovels, federation links and moves.
+type Links interface {
+	// PlannedLinks returns all links of the cluster with their brokers, as the topology knows them.
+	PlannedLinks() []httpapi.Link
+	// RunningLinks returns the statuses of the links that are assigned to this broker.
+	RunningLinks() []httpapi.Link
+	// RestartLink restarts a link on any broker. An administrator becomes the owner of a link without
+	// one; other users get ErrForbidden for such a link.
+	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
 }
 
 // Importer is the part of a Source that imports definitions.

@@ -44,8 +44,9 @@ type key struct{ vhost, name string }
 
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
-func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error) {
+func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) (*plan, error) {
 	p := &plan{now: now, options: o, copies: copies, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
+	p.rules.level = level
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v

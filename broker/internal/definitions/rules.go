@@ -1,7 +1,6 @@
 package definitions
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -14,6 +13,7 @@ type rules struct {
 	lifted     []Limits // limits suspended during the import
 	parameters []topology.Parameter
 	topics     []topology.TopicPermission
+	level      uint64 // the cluster's format level
 }
 
 // sets reports whether the imported file sets the given limit.
@@ -42,7 +42,7 @@ func (r *rules) append(b []byte) []byte {
 		b = topology.AppendPutTopicPermission(b, one)
 	}
 	for _, one := range r.parameters {
-		b = topology.AppendPutParameter(b, one)
+		b = topology.AppendPutOwnedParameter(b, one, r.level)
 	}
 	return b
 }
@@ -64,26 +64,7 @@ func (p *plan) planRules(d *File) error {
 	if err := each(d.Limits, p.planLimits); err != nil {
 		return err
 	}
-	parameters := topology.ByKey(p.now.Parameters())
-	if err := each(d.Parameters, func(one topology.Parameter, at Position) string {
-		if one.Vhost != "" {
-			if problem := p.inVhost(at); problem != "" {
-				return problem
-			}
-		}
-		if problem := topology.CheckParameter(one); problem != "" {
-			return problem
-		}
-		if p.keep(parameters[one.Key()].Value == one.Value) {
-			return ""
-		}
-		parameters[one.Key()] = one // If the file has the same parameter twice, the last one wins.
-		if one.Component != "" {
-			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run", at, one.Component))
-		}
-		p.rules.parameters = append(p.rules.parameters, one)
-		return ""
-	}); err != nil {
+	if err := p.planParameters(d); err != nil {
 		return err
 	}
 	there := topology.ByKey(p.now.TopicPermissions())

@@ -38,7 +38,8 @@ func New(c Config) *Store { return &Store{c} }
 
 // Options say how definitions are imported.
 type Options struct {
-	// By names the user that gets full access to new vhosts. It may be empty.
+	// By names the user that gets full access to new vhosts, and owns new links. If it is empty,
+	// topology.Operator owns the links.
 	By string
 	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
 	// the topology. In such an import, existing users keep their passwords.
@@ -54,7 +55,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
 	}
 	var p *plan
-	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Copies()) })
+	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Copies(), s.Metadata.FormatLevel()) })
 	if err != nil {
 		return done, err
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -59,8 +60,16 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 	exists := slices.ContainsFunc(s.Parameters(), func(old topology.Parameter) bool {
 		return old.Vhost == p.Vhost && old.Component == p.Component && old.Name == p.Name
 	})
-	err = s.propose(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
-	if err == nil && p.Component != "" {
+	var level uint64 // matters only for an owner
+	if p.Owner != "" {
+		level = s.awaitLinkLevel(ctx)
+	}
+	err = s.propose(ctx, !exists, topology.AppendPutOwnedParameter(raftgroup.TakeOps(), p, level), nil)
+	switch {
+	case err != nil:
+	case p.Owner != "" && level < topology.LinkLevel:
+		s.Metadata.Logger.Warn("a link was stored, but stays stopped until an administrator restarts it", "component", p.Component, "name", p.Name, "vhost", p.Vhost, "reason", links.ErrOldBrokers)
+	case p.Owner == "" && p.Component != "":
 		s.Metadata.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
 	return !exists, err

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
@@ -69,6 +70,7 @@ type Components struct {
 	// Definitions imports definitions.
 	Definitions *definitions.Store
 	Messages    *messages.Store
+	Links       *links.Engine
 }
 
 // Source implements admin.Source and admin.Authenticator. The broker serves HTTP while it is still

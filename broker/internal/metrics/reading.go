@@ -22,6 +22,7 @@ type (
 	connection = httpapi.Connection
 	group      = httpapi.ClusterGroup
 	exchange   = httpapi.Exchange
+	link       = httpapi.Link
 )
 
 // A reading gets a metric's values from a snapshot. It has either a series function or a
@@ -93,6 +94,11 @@ var (
 	brokers = objects[httpapi.Broker]{
 		labels: []string{"broker"}, list: func(s *snapshot) []httpapi.Broker { return s.cluster().Brokers },
 		values: func(b *httpapi.Broker) []string { return []string{b.Name} },
+	}
+	allLinks = objects[link]{list: func(s *snapshot) []link { return s.links() }, values: func(*link) []string { return nil }}
+	links    = objects[link]{
+		labels: []string{"vhost", "kind", "name", "upstream"}, list: (*snapshot).linksWithSeries,
+		values: func(l *link) []string { return []string{label(l.Vhost), l.Kind, label(l.Name), label(l.Upstream)} },
 	}
 	namedExchanges = objects[exchange]{
 		labels: []string{"vhost", "exchange", "type"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name == "" },
@@ -167,9 +173,9 @@ func bindingCounts(s *snapshot, add addSeries) {
 	each(namedExchanges, func(x *exchange) int { return counts[x.Key()] }).series(s, add)
 }
 
-// linkStates reports the links between brokers as Erlang distribution links, because alerts written
+// peerStates reports the connections between brokers as Erlang distribution links, because alerts written
 // for RabbitMQ use that metric.
-func linkStates(s *snapshot, add addSeries) {
+func peerStates(s *snapshot, add addSeries) {
 	for _, b := range s.cluster().Brokers {
 		if b.Name != s.node().Name {
 			add(1+2*boolean(b.Running), b.Name)

@@ -16,6 +16,9 @@ import (
 // mirrormq_queues_without_series.
 const maxQueueSeries = 1000
 
+// maxLinkSeries limits how many links get their own series.
+const maxLinkSeries = 1000
+
 // Registry holds the broker's Prometheus registry and the metrics that other components update
 // directly. It is created before the HTTP server, because the write-ahead log needs the Registry
 // and is opened before the server starts. A Registry is safe for concurrent use.

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -29,6 +30,9 @@ type Source interface {
 	Bindings() []httpapi.Binding // in any order
 	Connections() []httpapi.Connection
 	Channels() []httpapi.Channel
+	// ReportedLinks returns the links that are assigned to this broker. The topology's leader adds the
+	// links that have no broker, so that one broker reports each link.
+	ReportedLinks() []httpapi.Link
 }
 
 // snapshot holds the broker's data for one scrape. Each part is fetched lazily, at most once.
@@ -46,6 +50,7 @@ type snapshot struct {
 	exchanges   func() []exchange
 	channels    func() []channel
 	connections func() []connection
+	links       func() []link
 }
 
 // newSnapshot returns a snapshot with the queues and exchanges of the given vhosts. An empty list
@@ -56,7 +61,7 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 		source: source, version: version,
 		node: sync.OnceValue(source.Node), log: sync.OnceValue(source.Log), cluster: sync.OnceValue(source.Cluster),
 		groups: sync.OnceValue(source.Groups), channels: sync.OnceValue(source.Channels), connections: sync.OnceValue(source.Connections),
-		totals: sync.OnceValue(func() totals { return source.Totals(nil) }),
+		links: sync.OnceValue(source.ReportedLinks), totals: sync.OnceValue(func() totals { return source.Totals(nil) }),
 		queues: sync.OnceValue(func() []queue {
 			return slices.DeleteFunc(source.LedQueues(), func(q queue) bool { return unwanted(q.Vhost) })
 		}),
@@ -74,4 +79,12 @@ func (s *snapshot) limitQueues(limit int) {
 	s.omittedQueues = max(len(all)-limit, 0)
 	s.totals = sync.OnceValue(func() totals { return s.source.Totals(all) })
 	s.queues = func() []queue { return all[:min(len(all), limit)] }
+}
+
+// linksWithSeries returns the links that get their own series. Moves get none, because each move has a
+// new name. Above maxLinkSeries, the links that are down take precedence.
+func (s *snapshot) linksWithSeries() []link {
+	list := slices.DeleteFunc(slices.Clone(s.links()), func(l link) bool { return l.Kind == httpapi.LinkMove })
+	slices.SortFunc(list, func(a, b link) int { return cmp.Or(cmp.Compare(boolean(b.Down()), boolean(a.Down())), a.Compare(&b)) })
+	return list[:min(len(list), maxLinkSeries)]
 }

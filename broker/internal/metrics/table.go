@@ -139,7 +139,7 @@ var table = []family{
 		{gauge, "", "memory_other_system_bytes", "Memory used.", one(func(s *snapshot) int64 { return s.node().MemoryUsed })},
 	}},
 	{erlang, "", []metric{
-		{gauge, "", "dist_node_state", "3 while this broker can reach the peer, otherwise 1.", labelled(linkStates, "peer")},
+		{gauge, "", "dist_node_state", "3 while this broker can reach the peer, otherwise 1.", labelled(peerStates, "peer")},
 	}},
 	{identity, "", []metric{
 		{gauge, "", "identity_info", "Always 1. The labels name the broker and the cluster.", labelled(func(s *snapshot, add addSeries) {
@@ -174,6 +174,11 @@ var table = []family{
 		{counter, "messages_delivered_no_ack_total", "", "Messages delivered without acknowledgement.", total(func(t totals) uint64 { return t.DeliverNoAck + t.GetNoAck })},
 		{counter, "queue_messages_delivered_total", "", "Messages of the queue delivered or fetched by basic.get.", queueCounter(func(c *counters) uint64 { return c.DeliverGet() })},
 		{gauge, "queues_without_series", "", "Queues over the limit on per-queue series. The totals include them.", one(func(s *snapshot) int { return s.omittedQueues })},
+		{gauge, "links", "", "Shovels, federation links and moves that this broker reports.", one(func(s *snapshot) int { return len(s.links()) })},
+		{gauge, "links_down", "", "Links that this broker reports, and that have failed or are stopped.", count(allLinks, (*link).Down)},
+		{gauge, "link_up", "", "1 while both ends of the link are connected.", each(links, func(l *link) float64 { return boolean(l.State == httpapi.LinkRunning) })},
+		{gauge, "link_exactly_once", "", "1 if the link passes each message exactly once.", each(links, func(l *link) float64 { return boolean(l.ExactlyOnce) })},
+		{counter, "link_messages_total", "", "Messages that the link has passed on this broker.", each(links, func(l *link) uint64 { return l.Passed })},
 		{gauge, "broker_up", "", "1 while the named broker is reachable from this one and takes part in the cluster.", each(brokers, func(b *httpapi.Broker) float64 { return boolean(b.Running) })},
 		{counter, "promotions_total", "", "Changes of groups' leaders that this broker has seen since its start.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsTotal })},
 		{counter, "promotions_unclean_total", "", "Leader changes that may have lost a confirmed message.", one(func(s *snapshot) uint64 { return s.cluster().PromotionsUnclean })},

@@ -121,7 +121,7 @@ const (
 	operatorPolicy = `{"value":{"pattern":"^orders","definition":{"max-length":2},"priority":0,"apply-to":"queues"},"vhost":"shop","component":"operator_policy","name":"cap"}`
 )
 
-// A parameter that the broker stores but does not use, some limits, and a topic permission.
+// A shovel that is stored although it lacks a destination, some limits, and a topic permission.
 const (
 	shovel          = `{"value":{"src-uri":"amqp://","src-queue":"orders"},"vhost":"shop","component":"shovel","name":"away"}`
 	shopLimits      = `{"value":{"max-queues":1},"vhost":"shop","component":"vhost-limits","name":"limits"}`

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/tidwall/gjson"
 
@@ -41,13 +39,7 @@ func (x *ctl) parameterPath(component, name string) string {
 
 func setParameter(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting runtime parameter %q for component %q to \"%s\" in vhost %q ...", args[1], args[0], redact.URIs(args[2]), x.vhost())
-	if err := x.putParameter(ctx, x.parameterPath(args[0], args[1]), args[2]); err != nil {
-		return err
-	}
-	if args[0] == "shovel" || strings.HasPrefix(args[0], "federation") {
-		fmt.Fprintln(x.err, "Warning: MirrorMQ stores this parameter, but runs no shovels or federation links, so no messages will move")
-	}
-	return nil
+	return x.putParameter(ctx, x.parameterPath(args[0], args[1]), args[2])
 }
 
 // putParameter stores a JSON text as the value of a parameter.

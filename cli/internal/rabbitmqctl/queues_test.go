@@ -56,7 +56,7 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	run(t, "rabbitmqctl delete_vhost /").Want(t, exitFailed)
 	run(t, "rabbitmqctl set_permissions_globally guest a b c").Want(t, exit.OK)
 	run(t, "rabbitmqctl -s list_permissions").WantOut(t, "guest\ta\tb\tc\n")
-	r := run(t, `rabbitmqctl set_parameter shovel s {"src-uri":"amqp://u:secret@127.0.0.1:1"}`).Want(t, exit.OK, "no messages will move")
+	r := run(t, `rabbitmqctl set_parameter shovel s {"src-uri":"amqp://u:secret@127.0.0.1:1","src-queue":"a","dest-uri":"amqp://"}`).Want(t, exit.OK)
 	if strings.Contains(r.Stdout, "secret") {
 		t.Errorf("set_parameter printed %q, want no password", r.Stdout)
 	}

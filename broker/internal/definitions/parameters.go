@@ -1,0 +1,89 @@
+package definitions
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// planParameters plans the parameters. The importer owns each link that the import creates or
+// changes, and each link that had no owner. An unchanged link keeps its owner, and so keeps running.
+func (p *plan) planParameters(d *File) error {
+	there := topology.ByKey(p.now.Parameters())
+	return each(d.Parameters, func(one topology.Parameter, at Position) string {
+		if one.Vhost != "" {
+			if problem := p.inVhost(at); problem != "" {
+				return problem
+			}
+		}
+		if problem := topology.CheckParameter(one); problem != "" {
+			return problem
+		}
+		if one.Component == topology.MoveComponent {
+			p.skip(at, "a move of messages is not a definition")
+			return ""
+		}
+		if problem := links.CheckNotHidden(one); problem != "" {
+			p.skip(at, problem)
+			return ""
+		}
+		if links.IsComponent(one.Component) && p.rules.level >= topology.LinkLevel {
+			one.Owner = cmp.Or(p.options.By, topology.Operator)
+		}
+		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value) && (old.Owner != "" || one.Owner == "")) {
+			return ""
+		}
+		there[one.Key()] = one // If the file has the same parameter twice, the last one wins.
+		if why := whyIdle(one); why != "" {
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run%s", at, one.Component, why))
+		}
+		p.rules.parameters = append(p.rules.parameters, one)
+		return ""
+	})
+}
+
+// whyIdle returns the end of the warning about a parameter without effect, or "" if no warning is due.
+// An invalid link does not fail the import, because older releases stored and exported such links.
+func whyIdle(one topology.Parameter) string {
+	switch problem := links.Check(one, true); { // Only administrators import.
+	case one.Component == "":
+		return ""
+	case !links.IsComponent(one.Component):
+		return ": MirrorMQ does not have this component"
+	case problem != "":
+		return ": " + problem
+	case one.Owner == "":
+		return ": " + links.ErrOldBrokers.Error()
+	}
+	return ""
+}
+
+// sameJSON reports whether two texts hold the same value, whatever their escapes and order of keys.
+func sameJSON(a, b string) bool {
+	decode := func(text string) (value any, ok bool) {
+		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder.UseNumber()
+		err := decoder.Decode(&value)
+		return value, err == nil
+	}
+	first, ok := decode(a)
+	second, _ := decode(b)
+	return ok && reflect.DeepEqual(first, second)
+}
+
+// linkParameters returns the parameters that define links, in the selected vhosts.
+func (d *File) linkParameters(vhosts func(name string) bool) (list []Defined[topology.Parameter]) {
+	for _, one := range d.Parameters {
+		if links.IsComponent(one.Is.Component) && vhosts(one.Is.Vhost) {
+			list = append(list, one)
+		}
+	}
+	return list
+}
+
+func (d *File) hasLinks() bool { return d.linkParameters(func(string) bool { return true }) != nil }

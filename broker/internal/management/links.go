@@ -1,0 +1,84 @@
+package management
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+const (
+	// levelTime is how long a new link waits for the format level that records its owner. A new cluster
+	// reaches that level just after it has become ready. levelInterval is the polling interval.
+	levelTime     = 2 * time.Second
+	levelInterval = 10 * time.Millisecond
+)
+
+// hasLinks reports whether the engine of links may be used.
+func (s *Source) hasLinks() bool { return s.isOpen.Load() && s.Links != nil }
+
+// PlannedLinks implements admin.Links.
+func (s *Source) PlannedLinks() []httpapi.Link {
+	if !s.hasLinks() {
+		return nil
+	}
+	return s.Links.Planned()
+}
+
+// RunningLinks implements admin.Links.
+func (s *Source) RunningLinks() []httpapi.Link {
+	if !s.hasLinks() {
+		return nil
+	}
+	return s.Links.Statuses()
+}
+
+// ReportedLinks implements metrics.Source.
+func (s *Source) ReportedLinks() []httpapi.Link {
+	own := s.RunningLinks()
+	unassigned := slices.DeleteFunc(s.PlannedLinks(), func(l httpapi.Link) bool {
+		return l.Node != "" || slices.ContainsFunc(own, func(other httpapi.Link) bool { return other.Compare(&l) == 0 })
+	})
+	leads := func(g httpapi.ClusterGroup) bool { return g.ID == uint32(entry.Topology) && g.Leader == s.Name }
+	if len(unassigned) > 0 && slices.ContainsFunc(s.Groups(), leads) {
+		return append(own, unassigned...)
+	}
+	return own
+}
+
+// RestartLink implements admin.Links.
+func (s *Source) RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	ctx, cancel := s.Life.CallContext(ctx)
+	defer cancel()
+	switch err := s.Links.Restart(ctx, id, user, isAdministrator); {
+	case errors.Is(err, links.ErrNotFound):
+		return httpapi.ErrNotFound
+	case errors.Is(err, links.ErrNoOwner):
+		return fmt.Errorf("%w: %w", httpapi.ErrForbidden, err)
+	case errors.Is(err, links.ErrOldBrokers):
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
+	default:
+		return err
+	}
+}
+
+// awaitLinkLevel waits briefly until the topology can record owners. It returns the format level.
+func (s *Source) awaitLinkLevel(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, levelTime)
+	defer cancel()
+	for {
+		if level := s.Metadata.FormatLevel(); level >= topology.LinkLevel || base.Sleep(ctx, levelInterval) != nil {
+			return level
+		}
+	}
+}
