@@ -29,7 +29,7 @@ func (o putVhost) apply(s *State, _ *Effects) OpResult {
 		h.Vhost = o.vhost
 		return OpResult{}
 	}
-	s.vhosts[o.vhost.Name] = newVhost(o.vhost)
+	s.addVhost(o.vhost)
 	return OpResult{}
 }
 
@@ -131,6 +131,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	q.ordinal = s.ordinal
 	q.in = new([]*binding)
 	q.policies = newPolicies(h.policies.of(q.Type, q.Name))
+	h.federated.noteQueue(q, q.Policies())
 	h.queues[q.Name] = q
 	h.size += q.size()
 	s.queues[q.ID] = q

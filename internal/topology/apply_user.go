@@ -77,6 +77,7 @@ func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 	}
 	s.access++
 	delete(s.users, o.name)
+	s.disown(func(owner string) bool { return owner == o.name })
 	fx.UsersDeleted = append(fx.UsersDeleted, o.name)
 	return OpResult{}
 }

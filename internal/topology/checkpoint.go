@@ -88,6 +88,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 	}
 	s.checkpointBindings(w, names, queues)
 	s.checkpointUsers(w)
+	s.checkpointLinks(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b = binary.AppendUvarint(append(b[:0], byte(opSession)), uint64(id))
 		b = binary.AppendUvarint(b, s.sessions[id])
@@ -150,7 +151,11 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 		w.limits(of, s.LimitsOf(of))
 	}
 	for _, p := range s.Parameters() {
-		b = AppendPutParameter(b[:0], p)
+		if b = b[:0]; p.Owner == "" {
+			b = AppendPutParameter(b, p)
+		} else {
+			b = appendOwnedParameter(b, &p, s.Revision(p))
+		}
 		w.record(b, nil)
 	}
 }
@@ -259,7 +264,8 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.Done(ErrMalformed)
 	}
 	switch kind {
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
+		opPutOwnedParameter, opAssignLink, opWithdrawBroker:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

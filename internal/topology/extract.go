@@ -80,7 +80,8 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 }
 
 // extractRules copies the limits and parameters of the extracted vhosts and users. It copies global
-// parameters only if all vhosts are selected.
+// parameters only if all vhosts are selected. It omits moves and the owners of parameters, so that a
+// restored link stays stopped: the original link may still be running.
 func (s *State) extractRules(to *State, do func(op)) {
 	for _, of := range s.Limited() {
 		for name, most := range s.LimitsOf(of) {
@@ -88,7 +89,7 @@ func (s *State) extractRules(to *State, do func(op)) {
 		}
 	}
 	for _, p := range s.Parameters() {
-		if !p.IsGlobal() || len(to.users) > 0 {
+		if p.Component != MoveComponent && (!p.IsGlobal() || len(to.users) > 0) {
 			do(putParameter{p})
 		}
 	}

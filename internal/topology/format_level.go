@@ -36,7 +36,9 @@ import (
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
 //	    Member.Announced: each broker writes its own address into the member list
-const FormatLevel = 2
+//	3   release 0.3.0:
+//	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
+const FormatLevel = 3
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
@@ -58,6 +60,7 @@ func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: Exists}
 	}
 	s.formatLevel = o.level
+	s.links.definitions++
 	return OpResult{}
 }
 

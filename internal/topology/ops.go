@@ -45,6 +45,11 @@ const (
 	opKeepSessionKey     opCode = 33
 	opRaiseSessionEpoch  opCode = 34
 	opRequireFormatLevel opCode = 36 // replaces opRaiseFormatLevel from format level 2 on
+	opPutOwnedParameter  opCode = 37
+	opAdoptParameter     opCode = 38
+	opDeleteRevision     opCode = 39
+	opAssignLink         opCode = 40
+	opWithdrawBroker     opCode = 41
 )
 
 // op is one change, decoded.
@@ -121,7 +126,7 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 	case opPutLimit:
 		return parseLimit(r)
 	case opPutParameter:
-		return putParameter{Parameter{Vhost: r.Text(), Component: r.Text(), Name: r.Text(), Value: r.Text()}}
+		return putParameter{parseParameter(r)}
 	case opPutTopicPermission:
 		return parseTopicPermission(r)
 	case opPutHashedUser:
@@ -134,6 +139,18 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return keepSessionKey{r.Text()}
 	case opRaiseSessionEpoch:
 		return raiseSessionEpoch{r.Text(), r.Uvarint()}
+	case opPutOwnedParameter:
+		return putOwnedParameter{parseOwnedParameter(r), r.Uvarint()}
+	case opAdoptParameter:
+		return adoptParameter{parseOwnedParameter(r)}
+	case opDeleteRevision:
+		return deleteRevision{parseParameter(r), r.Uvarint()}
+	case opAssignLink:
+		return parseAssignLink(r)
+	case opWithdrawBroker:
+		o := withdrawBroker{name: r.Text()}
+		r.Flags(&o.withdrawn)
+		return o
 	}
 	r.Fail("unknown op")
 	return nil

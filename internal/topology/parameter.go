@@ -39,55 +39,74 @@ const ClusterNameParameter = "cluster_name"
 
 type parameterKey struct{ component, name string }
 
+// storedParameter is a parameter without its key.
+type storedParameter struct {
+	value, owner string
+	// revision is the index of the entry that stored the owner. Invariant: it is 0 without an owner.
+	revision uint64
+}
+
+// parametersOf returns the map that holds p, or nil if p's vhost does not exist.
+func (s *State) parametersOf(p *Parameter) map[parameterKey]storedParameter {
+	if p.IsGlobal() {
+		return s.parameters
+	}
+	if h := s.vhosts[p.Vhost]; h != nil {
+		return h.parameters
+	}
+	return nil
+}
+
+func (p *Parameter) key() parameterKey { return parameterKey{p.Component, p.Name} }
+
+// putParameter stores a parameter without an owner, or deletes it.
 type putParameter struct{ parameter Parameter }
 
 func (o putParameter) apply(s *State, _ *Effects) OpResult {
-	p := &o.parameter
-	in := &s.parameters
-	if !p.IsGlobal() {
-		h := s.vhosts[p.Vhost]
-		if h == nil {
-			return OpResult{Code: NoVhost, Name: p.Vhost}
-		}
-		in = &h.parameters
-	}
-	key := parameterKey{p.Component, p.Name}
-	_, there := (*in)[key]
+	return s.storeParameter(&o.parameter, storedParameter{value: o.parameter.Value})
+}
+
+func (s *State) storeParameter(p *Parameter, stored storedParameter) OpResult {
+	in := s.parametersOf(p)
+	_, there := in[p.key()]
 	switch {
-	case p.Value == "" && !there:
+	case in == nil:
+		return OpResult{Code: NoVhost, Name: p.Vhost}
+	case stored.value == "" && !there:
 		return OpResult{Code: Missing, Name: p.Name}
-	case p.Value == "":
-		delete(*in, key)
-		return OpResult{}
+	case stored.value == "":
+		delete(in, p.key())
 	case !validNames(p.Name) || len(p.Component) > maxName:
 		return OpResult{Code: Invalid, Name: p.Name}
+	default:
+		in[p.key()] = stored
 	}
-	if *in == nil {
-		*in = make(map[parameterKey]string)
-	}
-	(*in)[key] = p.Value
+	s.links.definitions++
 	return OpResult{}
 }
 
-// AppendPutParameter appends an op that stores a parameter, or deletes it if the value is empty.
+// AppendPutParameter appends an op that stores a parameter without an owner, or deletes the parameter
+// if the value is empty.
 func AppendPutParameter(dst []byte, p Parameter) []byte {
-	dst = append(dst, byte(opPutParameter))
+	return appendParameter(dst, opPutParameter, &p)
+}
+
+func appendParameter(dst []byte, code opCode, p *Parameter) []byte {
+	dst = append(dst, byte(code))
 	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {
 		dst = varint.AppendBytes(dst, field)
 	}
 	return dst
 }
 
-// AppendPutOwnedParameter is like AppendPutParameter, but also stores p.Owner. The result is NoUser if
-// the owner does not exist. level is the cluster's format level: below LinkLevel the owner is left out.
-func AppendPutOwnedParameter(dst []byte, p Parameter, level uint64) []byte {
-	return AppendPutParameter(dst, p)
+func parseParameter(r *varint.Reader) Parameter {
+	return Parameter{Vhost: r.Text(), Component: r.Text(), Name: r.Text(), Value: r.Text()}
 }
 
 // ClusterName returns the configured cluster name. If none is configured, it returns the first
 // broker's name, or "" if there are no brokers.
 func (s *State) ClusterName() (name string) {
-	if value, named := s.parameters[parameterKey{"", ClusterNameParameter}]; named && json.Unmarshal([]byte(value), &name) == nil && name != "" {
+	if stored, named := s.parameters[parameterKey{"", ClusterNameParameter}]; named && json.Unmarshal([]byte(stored.value), &name) == nil && name != "" {
 		return name
 	}
 	if s.members != nil && len(s.members.Brokers) > 0 {
@@ -105,12 +124,12 @@ func (s *State) Parameters() []Parameter {
 	return list
 }
 
-func listParameters(list []Parameter, vhost string, of map[parameterKey]string) []Parameter {
+func listParameters(list []Parameter, vhost string, of map[parameterKey]storedParameter) []Parameter {
 	keys := slices.SortedFunc(maps.Keys(of), func(a, b parameterKey) int {
 		return strings.Compare(a.component+"\x00"+a.name, b.component+"\x00"+b.name)
 	})
 	for _, key := range keys {
-		list = append(list, Parameter{Vhost: vhost, Component: key.component, Name: key.name, Value: of[key]})
+		list = append(list, Parameter{Vhost: vhost, Component: key.component, Name: key.name, Value: of[key].value, Owner: of[key].owner})
 	}
 	return list
 }

@@ -40,6 +40,7 @@ type Applied struct {
 	Policy, Operator string     // the policies' names, "" for none
 	Definition       amqp.Table // both policies merged
 	of               [2]*policy
+	federates        bool // Definition names federation upstreams
 }
 
 // policy is a Policy with its compiled pattern.
@@ -144,6 +145,7 @@ func merge(of [2]*policy) *Applied {
 			a.Definition[name] = value
 		}
 	}
+	a.federates = namesUpstreams(a.Definition)
 	return a
 }
 
@@ -189,12 +191,14 @@ func (q *Queue) Argument(name string) any {
 // updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
 func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	applied := h.policies.of(q.Type, q.Name)
+	h.federated.noteQueue(q, applied)
 	return q.policies.Swap(applied) != applied
 }
 
 // updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange.
 func (h *vhost) updateExchangePolicies(x *exchange) {
 	x.policies, x.alternate = h.policies.of("", x.Name), x.Alternate
+	h.federated.noteExchange(x, x.policies)
 	if x.policies != nil && x.alternate == "" {
 		x.alternate, _ = x.policies.Definition["alternate-exchange"].(string)
 	}

@@ -233,6 +233,8 @@ func (s *State) AccessVersion() uint64 { return s.access }
 // caller got from the old state reports the policies of s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
+	s.links.definitions += old.links.definitions
+	s.links.assignments += old.links.assignments + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
 	for id, q := range s.queues {
 		if was := old.queues[id]; was != nil {

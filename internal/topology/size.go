@@ -9,12 +9,13 @@ const MaxArguments = 8 << 10
 // These are the measured memory costs of objects in bytes, without names and arguments. queueSize
 // includes the queue's state in its group and in the HTTP server.
 const (
-	vhostSize    = 4096 // with the predeclared exchanges
-	queueSize    = 2048
-	exchangeSize = 512
-	policySize   = 4096
-	bindingSize  = 768
-	fieldSize    = 96 // per field of a table or an array
+	vhostSize      = 4096 // with the predeclared exchanges
+	queueSize      = 2048
+	exchangeSize   = 512
+	policySize     = 4096
+	bindingSize    = 768
+	assignmentSize = 256
+	fieldSize      = 96 // per field of a table or an array
 )
 
 // Size estimates the memory of all vhosts and their contents, in bytes. O(vhosts + policies +
@@ -27,13 +28,13 @@ func (s *State) Size() (size int64) {
 		}
 		size += parametersSize(h.parameters)
 	}
-	size += parametersSize(s.parameters)
+	size += parametersSize(s.parameters) + assignmentSize*int64(len(s.links.assigned))
 	return size
 }
 
-func parametersSize(parameters map[parameterKey]string) (size int64) {
-	for _, value := range parameters {
-		size += fieldSize + int64(len(value))
+func parametersSize(parameters map[parameterKey]storedParameter) (size int64) {
+	for _, p := range parameters {
+		size += fieldSize + int64(len(p.value)+len(p.owner))
 	}
 	return size
 }

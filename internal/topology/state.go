@@ -32,7 +32,8 @@ type State struct {
 	formatLevel uint64
 	restarts    uint64
 	hadPolicies bool
-	parameters  map[parameterKey]string // the global parameters
+	parameters  map[parameterKey]storedParameter // the global parameters
+	links       links
 	members     *Members
 	definitions string // see Definitions
 	sessionKey  string // see SessionKey
@@ -43,7 +44,7 @@ type State struct {
 // all permissions in that vhost.
 func New() *State {
 	s := empty()
-	s.vhosts["/"] = newVhost(Vhost{Name: "/", Description: "Default virtual host"})
+	s.addVhost(Vhost{Name: "/", Description: "Default virtual host"})
 	s.users[Guest] = &user{
 		User:        User{Name: Guest, PasswordHash: HashPassword([]byte(guestSalt), guestPassword), Tags: []string{Administrator}},
 		permissions: map[string]*permission{"/": everything(Guest, "/")},
@@ -59,6 +60,8 @@ func empty() *State {
 		queues:     make(map[entry.QueueID]*Queue),
 		owned:      make(map[string]map[entry.QueueID]*Queue),
 		inGroup:    make(map[entry.GroupID]int),
+		parameters: make(map[parameterKey]storedParameter),
+		links:      links{assigned: make(map[LinkID]Assignment), withdrawn: make(map[string]bool)},
 		relocating: make(map[entry.QueueID]*Queue),
 	}
 }

@@ -3,8 +3,9 @@ package topology
 import "github.com/mirrormq/mirrormq/internal/entry"
 
 // Survive turns s into the state of a new cluster with the given members. A broker uses it to
-// continue after the other brokers are lost. It deletes all in-memory queues. REQUIRES: no
-// concurrent use of s.
+// continue after the other brokers are lost. It deletes all in-memory queues. It also stops
+// all links, because the other brokers may only be cut off, and may still run them.
+// REQUIRES: no concurrent use of s.
 func (s *State) Survive(members *Members) {
 	fx := new(Effects)
 	for _, q := range s.AllQueues() {
@@ -12,5 +13,8 @@ func (s *State) Survive(members *Members) {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
+	s.disown(func(string) bool { return true })
+	clear(s.links.assigned)
+	clear(s.links.withdrawn)
 	s.members, s.formatLevel = members, max(s.formatLevel, 1)
 }

@@ -18,16 +18,18 @@ type vhost struct {
 	policies  policies
 	limits    Limits
 	// parameters holds the JSON values that tools and plugins store.
-	parameters map[parameterKey]string
+	parameters map[parameterKey]storedParameter
+	federated  federated
 	size       int64 // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 }
 
-func newVhost(v Vhost) *vhost {
-	h := &vhost{Vhost: v, exchanges: make(map[string]*exchange), queues: make(map[string]*Queue)}
+func (s *State) addVhost(v Vhost) {
+	h := &vhost{Vhost: v, exchanges: make(map[string]*exchange), queues: make(map[string]*Queue), parameters: make(map[parameterKey]storedParameter)}
 	for _, e := range predeclared(v.Name) {
 		h.exchanges[e.Name] = newExchange(e)
 	}
-	return h
+	h.federated.changes = &s.links.definitions
+	s.vhosts[v.Name] = h
 }
 
 // bind adds a binding, and returns false if it already exists. REQUIRES: both ends exist, and
@@ -64,6 +66,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 			continue
 		}
 		delete(h.exchanges, x.Name)
+		h.federated.noteExchange(x, nil)
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
 		for _, b := range x.out {
@@ -86,6 +89,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 // removeQueue removes q with its bindings.
 func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	delete(h.queues, q.Name)
+	h.federated.noteQueue(q, nil)
 	h.size -= q.size()
 	fx.QueuesDeleted = append(fx.QueuesDeleted, q)
 	for len(*q.in) > 0 {

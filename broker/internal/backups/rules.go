@@ -37,7 +37,11 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 			}
 		}
 	}
-	p.rules.parameters = missing(p, wanted.Parameters(), now.Parameters(), func(one topology.Parameter) string {
+	existing := now.Parameters()
+	for i := range existing {
+		existing[i].Owner = "" // A backup holds no owners.
+	}
+	p.rules.parameters = missing(p, wanted.Parameters(), existing, func(one topology.Parameter) string {
 		return fmt.Sprintf("parameter %q has a different value", one.Name)
 	})
 	p.rules.topics = missing(p, wanted.TopicPermissions(), now.TopicPermissions(), func(one topology.TopicPermission) string {
