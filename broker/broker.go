@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/management"
 	"github.com/mirrormq/mirrormq/broker/internal/membership"
@@ -78,6 +79,7 @@ type Broker struct {
 	deadLetters  *deadletter.Worker
 	relocator    *relocation.Worker
 	member       *membership.Member
+	links        *links.Engine
 	server       *amqpserver.Server
 
 	running   bool // the groups' loops have been started

@@ -29,6 +29,7 @@ func (b *Broker) Stop(ctx context.Context) error {
 func (b *Broker) stop(ctx context.Context) error {
 	served := b.life.Ready()
 	b.life.SetNotReady("the broker stops")
+	b.stopLinks(ctx)
 	switch {
 	case !b.running:
 		for l := range b.loops {

@@ -107,6 +107,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.deadLetters.Run)
 	b.life.Run(b.relocator.Run)
+	b.links = b.startLinks()
 	b.management.Open(b.components())
 	if err := b.awaitReady(ctx); err != nil {
 		if failed := b.life.Failure(); failed != nil && errors.Is(err, context.Canceled) {

@@ -24,6 +24,12 @@ type Spec struct {
 	ReconnectDelay time.Duration
 	// Problem, if set, keeps the link from running, and appears in the link's status.
 	Problem string
+	// Finite is set if the link ends by itself, and would repeat work on another broker. Such a link
+	// is never moved only to even out the load.
+	Finite bool
+	// OwningSet names the upstream set whose owner a federation link has. If it is "", the link has the
+	// upstream's owner.
+	OwningSet string
 	// Describe holds the fixed fields of the status: the source and the destination, without secrets.
 	// The engine fills in the link's identity, broker, owner and state.
 	Describe httpapi.Link
@@ -87,8 +93,9 @@ type Attempt struct {
 	Owner  string
 	Config *Config
 
-	passed atomic.Uint64
-	mu     struct {
+	onRunning func() // may be nil
+	passed    atomic.Uint64
+	mu        struct {
 		sync.Mutex
 		status httpapi.Link
 	}
@@ -102,6 +109,9 @@ func (a *Attempt) Running(exactlyOnce bool) {
 		}
 		l.ExactlyOnce = exactlyOnce
 	})
+	if a.onRunning != nil {
+		a.onRunning()
+	}
 }
 
 // Passed counts messages that have reached the destination.
@@ -112,4 +122,10 @@ func (a *Attempt) Update(change func(*httpapi.Link)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(&a.mu.status)
+}
+
+func (a *Attempt) status() (status httpapi.Link) {
+	a.Update(func(l *httpapi.Link) { status = *l })
+	status.Passed = a.passed.Load()
+	return status
 }

@@ -54,6 +54,9 @@ type replica struct {
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
+	// linksChanged is described at Store.LinksChanged. linksVersion belongs to its last signal.
+	linksChanged chan struct{}
+	linksVersion uint64
 
 	mu struct {
 		sync.RWMutex
@@ -66,7 +69,7 @@ type replica struct {
 // open initializes the replica. Its loop does not run yet.
 func (m *Store) open(state *topology.State) {
 	r := &m.replica
-	r.store = m
+	r.store, r.linksChanged = m, make(chan struct{}, 1)
 	r.loop = raftgroup.New(m.LoopConfig)
 	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Living)
 	r.quorums.open(state)
@@ -166,6 +169,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	err := r.mu.state.Apply(index, payload, fx)
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
+	r.noteLinks()
 	r.applied.Broadcast()
 	r.mu.Unlock()
 	if err != nil {
@@ -307,6 +311,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.mu.state = state
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()
+	r.noteLinks()
 	r.applied.Broadcast()
 	r.mu.Unlock()
 	added, deleted := missing(state, old), missing(old, state)

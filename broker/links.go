@@ -1,0 +1,30 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// startLinks starts the engine for shovels, federation and moves. The engine starts before the broker
+// is ready, so that a broker with a slow start can leave its links to the other brokers.
+func (b *Broker) startLinks() *links.Engine {
+	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Connect: b.management.Connect, Logger: b.logger}
+	serves := func() bool { return b.life.Ready() && b.management.Clients() != httpapi.ClientsStopped }
+	return links.Start(b.life.Context(), config, links.Host{Replica: b.metadata, Serves: serves, Plan: links.Plan})
+}
+
+// stopLinks stops this broker's links while their local connections still work. In an orderly stop of
+// a cluster's broker, it also hands the links to the other brokers.
+func (b *Broker) stopLinks(ctx context.Context) {
+	if b.links == nil {
+		return
+	}
+	if b.links.Stop(); b.life.Failure() == nil && !b.cluster.Alone() {
+		ctx, cancel := b.cluster.UntilMinority(ctx, entry.Topology)
+		defer cancel()
+		b.links.HandOver(ctx)
+	}
+}
