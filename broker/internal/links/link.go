@@ -43,6 +43,7 @@ type Spec struct {
 // The engine calls Plan under the topology's read lock, and only after State.LinksVersion has changed.
 func Plan(s *topology.State) []Spec {
 	var specs []Spec
+	specs = append(specs, planShovels(s)...)
 	return specs
 }
 
@@ -50,6 +51,8 @@ func Plan(s *topology.State) []Spec {
 // for a parameter that defines no link.
 func Check(p topology.Parameter, isAdministrator bool) (problem string) {
 	switch p.Component {
+	case "shovel":
+		return checkShovel(p.Value, isAdministrator)
 	}
 	return ""
 }

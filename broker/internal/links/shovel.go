@@ -1,0 +1,185 @@
+package links
+
+import (
+	"context"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// planShovels returns a link for each parameter of the component shovel.
+func planShovels(s *topology.State) (specs []Spec) {
+	for _, p := range s.Parameters() {
+		if p.Component != "shovel" {
+			continue
+		}
+		// Dial checks the right to name files, since the owner's tags may change.
+		parsed, problem := parseShovel(p.Value, true)
+		run := &shovelRun{shovel: parsed, left: parsed.deleteAfter}
+		specs = append(specs, Spec{
+			ID:    topology.LinkID{Vhost: p.Vhost, Kind: httpapi.LinkShovel, Name: p.Name},
+			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
+			Describe: httpapi.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
+			Run:      run.attempt,
+		})
+	}
+	return specs
+}
+
+func (e *shovelEnd) describe() httpapi.LinkEnd {
+	d := httpapi.LinkEnd{Protocol: e.protocol, Queue: e.queue, Exchange: orEmpty(e.exchange), RoutingKey: orEmpty(e.key), Address: e.address}
+	if len(e.uris) > 0 {
+		d.URI = RedactURI(e.uris[0])
+	}
+	return d
+}
+
+// shovelRun is the state that the attempts of a shovel share. One attempt runs at a time.
+type shovelRun struct {
+	*shovel
+	// left is the number of messages after which the shovel deletes itself, or deleteNever, or
+	// deleteQueueLength until the queue is counted.
+	left int
+}
+
+// attempt connects the destination first, so that a shovel whose destination is down does not touch
+// its source.
+func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
+	if s.left == 0 {
+		return nil
+	}
+	p := &Pump{ConsumerArguments: s.consumerArgs, Prefetch: s.prefetch, AckMode: s.ackMode}
+	to, closeDestination, err := s.openDestination(ctx, a, p)
+	if err != nil {
+		return atDestination(err)
+	}
+	defer closeDestination()
+	from, closeSource, err := s.openSource(ctx, a, p)
+	if err != nil {
+		return atSource(err)
+	}
+	defer closeSource()
+	if s.left == 0 {
+		return nil
+	}
+	p.Limit, p.Rewrite = max(s.left, 0), s.rewriter(a)
+	err = p.transfer(ctx, a, from, to)
+	if s.left > 0 {
+		s.left -= p.Acked
+	}
+	return err
+}
+
+func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (to destination, closeEnd func(), err error) {
+	if p.To, err = a.Dial(ctx, s.to.uris); err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *httpapi.Link) { l.Destination.URI = p.To.URI })
+	if s.to.queue != "" {
+		_, err = p.To.EnsureQueue(s.to.queue, !s.to.predeclared, s.to.queueArgs)
+	}
+	if err == nil {
+		to, err = p.openDestination(a)
+	}
+	if err != nil {
+		p.To.Close()
+	}
+	return to, p.To.Close, err
+}
+
+func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
+	if p.From, err = a.Dial(ctx, s.from.uris); err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *httpapi.Link) { l.Source.URI = p.From.URI })
+	if err = s.declareSource(a, p); err == nil {
+		from, err = p.openSource(a)
+	}
+	if err != nil {
+		p.From.Close()
+	}
+	return from, p.From.Close, err
+}
+
+// declareSource sets the pump's queue, and counts the queue's messages if the shovel needs the number.
+func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
+	length := 0
+	if s.from.exchange == nil {
+		p.Queue = s.from.queue
+		length, err = p.From.EnsureQueue(p.Queue, !s.from.predeclared, s.from.queueArgs)
+	} else {
+		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, orEmpty(s.from.key))
+		p.Check = func() error { return atSource(a.checkRead(p.From, topology.ExchangeKind, *s.from.exchange)) }
+	}
+	if err == nil && s.deleteAfter == deleteQueueLength {
+		// After a reconnect neither number is safe alone. The broker may not have requeued the last attempt's
+		// messages yet, and the last attempt's acks may have been lost.
+		s.left = max(s.left, length)
+	}
+	return err
+}
+
+// bindTemporaryQueue returns an exclusive queue that collects an exchange's messages.
+func bindTemporaryQueue(e *End, exchange, key string) (string, error) {
+	q, err := e.Channel.QueueDeclare("", false, false, true, false, nil)
+	if err == nil {
+		err = e.Channel.QueueBind(q.Name, key, exchange, false, nil)
+	}
+	return q.Name, e.Explain(err)
+}
+
+// rewriter returns the function that addresses each message and applies the keys dest-….
+func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
+	hop := s.hop(a)
+	return func(_ *amqp.Delivery, out *Outgoing) bool {
+		if s.to.queue != "" {
+			out.ToQueue(s.to.queue)
+		} else {
+			if s.to.exchange != nil {
+				out.Exchange = *s.to.exchange
+			}
+			if s.to.key != nil {
+				out.Key = *s.to.key
+			}
+		}
+		// A message from a queue has been promised delivery, so it waits until a queue takes it. Between
+		// two exchanges it is normal that nobody has subscribed to a message.
+		out.Mandatory = s.from.exchange == nil
+		for _, overwrite := range s.overwrites {
+			overwrite(&out.Publishing)
+		}
+		if s.addForwardHeaders {
+			earlier, _ := out.Headers["x-shovelled"].([]any)
+			out.SetHeader("x-shovelled", append([]any{hop}, earlier...))
+		}
+		if s.addTimestamp {
+			out.SetHeader("x-shovelled-timestamp", time.Now().Unix())
+		}
+		return true
+	}
+}
+
+// hop returns this shovel's entry for the header x-shovelled.
+func (s *shovel) hop(a *Attempt) amqp.Table {
+	cluster, _ := a.Config.Cluster()
+	hop := amqp.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
+	a.Update(func(l *httpapi.Link) { hop["src-uri"], hop["dest-uri"] = l.Source.URI, l.Destination.URI })
+	for side, e := range map[string]*shovelEnd{"src": &s.from, "dest": &s.to} {
+		if e.queue != "" {
+			hop[side+"-queue"] = e.queue
+		}
+		if e.address != "" {
+			hop[side+"-address"] = e.address
+		}
+		if e.exchange != nil {
+			hop[side+"-exchange"] = *e.exchange
+		}
+		if e.key != nil {
+			hop[side+"-exchange-key"] = *e.key
+		}
+	}
+	return hop
+}

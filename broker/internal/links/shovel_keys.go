@@ -1,0 +1,159 @@
+package links
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// shovelKeys reads the keys of a JSON object. It remembers the first problem, and removes each key that
+// it has read, so that the unknown keys remain. A problem never quotes a value, which may hold a secret.
+type shovelKeys struct {
+	object  map[string]any
+	problem string
+}
+
+func (k *shovelKeys) fail(format string, args ...any) {
+	if k.problem == "" {
+		k.problem = fmt.Sprintf(format, args...)
+	}
+}
+
+// take returns the first of the keys that is present, with its value. The later names are older names of
+// the same key.
+func (k *shovelKeys) take(names ...string) (name string, value any, ok bool) {
+	for _, candidate := range names {
+		if v, present := k.object[candidate]; present && !ok {
+			name, value, ok = candidate, v, true
+		}
+		delete(k.object, candidate)
+	}
+	return name, value, ok
+}
+
+// text returns a string of at most maxName bytes, or nil if the key is absent.
+func (k *shovelKeys) text(key string) *string {
+	_, value, ok := k.take(key)
+	if !ok {
+		return nil
+	}
+	s, isText := value.(string)
+	if !isText || len(s) > maxName {
+		k.fail("%s should be a string of at most %d bytes", key, maxName)
+	}
+	return &s
+}
+
+// name returns a string that must not be empty, or "" if the key is absent.
+func (k *shovelKeys) name(key string) string {
+	s := k.text(key)
+	if s != nil && *s == "" {
+		k.fail("%s should not be empty", key)
+	}
+	return orEmpty(s)
+}
+
+func orEmpty(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// choice returns one of the given words. The first word is the default.
+func (k *shovelKeys) choice(key string, words ...string) string {
+	_, value, ok := k.take(key)
+	if word, _ := value.(string); slices.Contains(words, word) {
+		return word
+	}
+	if ok {
+		k.fail("%s should be one of %s", key, strings.Join(words, ", "))
+	}
+	return words[0]
+}
+
+func (k *shovelKeys) flag(names ...string) bool {
+	name, value, ok := k.take(names...)
+	set, isFlag := value.(bool)
+	if ok && !isFlag {
+		k.fail("%s should be true or false", name)
+	}
+	return set
+}
+
+// whole returns a whole number from 0 to most.
+func (k *shovelKeys) whole(most int64, names ...string) (n int64, ok bool) {
+	name, value, ok := k.take(names...)
+	number, _ := value.(json.Number)
+	n, err := number.Int64()
+	if ok && (err != nil || n < 0 || n > most) {
+		k.fail("%s should be a whole number from 0 to %d", name, most)
+	}
+	return n, ok
+}
+
+// nested returns the keys of an object inside this one. The caller must pass the result to finishNested.
+func (k *shovelKeys) nested(names ...string) (name string, inner *shovelKeys) {
+	name, value, ok := k.take(names...)
+	object, isObject := value.(map[string]any)
+	// Erlang and PHP print an empty object as [].
+	if list, isList := value.([]any); ok && !isObject && (!isList || len(list) > 0) {
+		k.fail("%s should be an object", name)
+	}
+	return name, &shovelKeys{object: object}
+}
+
+func (k *shovelKeys) finishNested(name string, inner *shovelKeys) {
+	if problem := inner.finish(); problem != "" {
+		k.fail("%s: %s", name, problem)
+	}
+}
+
+// table returns an object as an AMQP table.
+func (k *shovelKeys) table(key string) amqp.Table {
+	_, inner := k.nested(key)
+	return k.field(key, inner.object).(amqp.Table)
+}
+
+func (k *shovelKeys) field(key string, value any) any {
+	switch v := value.(type) {
+	case json.Number:
+		if n, err := v.Int64(); err == nil {
+			return n
+		}
+		f, _ := v.Float64() // A number beyond the range becomes an infinity.
+		return f
+	case []any:
+		for i := range v {
+			v[i] = k.field(key, v[i])
+		}
+	case map[string]any:
+		for name := range v {
+			if len(name) > maxName {
+				k.fail("%s has a name of more than %d bytes", key, maxName)
+			}
+			v[name] = k.field(key, v[name])
+		}
+		return amqp.Table(v)
+	}
+	return value
+}
+
+// finish returns the first problem. An unknown key comes first, because a misspelled key often explains
+// the other problems.
+func (k *shovelKeys) finish() (problem string) {
+	if len(k.object) > 0 {
+		unknown := slices.Sorted(maps.Keys(k.object))
+		for i, name := range unknown {
+			if strings.Contains(name, "://") {
+				unknown[i] = RedactURI(name)
+			}
+		}
+		return fmt.Sprintf("Unrecognised terms: %.200s", strings.Join(unknown, ", "))
+	}
+	return k.problem
+}

@@ -1,0 +1,193 @@
+package links
+
+import (
+	"encoding/json"
+	"math"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// The values of src-protocol and dest-protocol.
+const (
+	protocol091   = "amqp091"
+	protocol10    = "amqp10"
+	protocolLocal = "local"
+)
+
+const (
+	shovelPrefetch       = 1000
+	shovelReconnectDelay = 5 * time.Second
+	// A shorter reconnect-delay would make a busy loop, and a longer one would overflow.
+	minShovelDelay, maxShovelDelay = 100 * time.Millisecond, 365 * 24 * time.Hour
+)
+
+// The values of shovel.deleteAfter that are not numbers of messages.
+const (
+	deleteNever       = -1
+	deleteQueueLength = -2
+)
+
+// shovel is the parsed value of a shovel's parameter.
+type shovel struct {
+	from, to       shovelEnd
+	ackMode        AckMode
+	reconnectDelay time.Duration
+	prefetch       int
+	deleteAfter    int
+	consumerArgs   amqp.Table
+
+	addForwardHeaders, addTimestamp bool
+	overwrites                      []func(*amqp.Publishing) // dest-publish-properties
+}
+
+// shovelEnd holds the keys that the source and the destination have in common.
+type shovelEnd struct {
+	protocol      string
+	uris          []string
+	queue         string
+	exchange, key *string // nil if absent; "" is the default exchange, and a valid routing key
+	queueArgs     amqp.Table
+	predeclared   bool
+	address       string // AMQP 1.0 only
+}
+
+// checkShovel returns why the value of a shovel's parameter is invalid, or "".
+func checkShovel(value string, isAdministrator bool) (problem string) {
+	_, problem = parseShovel(value, isAdministrator)
+	return problem
+}
+
+// parseShovel accepts RabbitMQ's keys, with their older names. Its result is never nil.
+func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {
+	s, k := &shovel{prefetch: shovelPrefetch}, &shovelKeys{}
+	decoder := json.NewDecoder(strings.NewReader(value))
+	decoder.UseNumber()
+	if decoder.Decode(&k.object) != nil || k.object == nil {
+		return s, "the value of a shovel should be an object"
+	}
+	s.from.protocol = k.choice("src-protocol", protocol091, protocol10, protocolLocal)
+	s.to.protocol = k.choice("dest-protocol", protocol091, protocol10, protocolLocal)
+	if k.problem != "" {
+		return s, k.problem // The protocols decide which other keys exist.
+	}
+	s.from.parse(k, "src", isAdministrator)
+	s.to.parse(k, "dest", isAdministrator)
+	s.ackMode = ackModes[k.choice("ack-mode", "on-confirm", "on-publish", "no-ack")]
+	s.parseReconnectDelay(k)
+	s.parseSource(k)
+	s.addForwardHeaders = k.flag("dest-add-forward-headers", "add-forward-headers")
+	s.addTimestamp = k.flag("dest-add-timestamp-header", "add-timestamp-header")
+	if s.to.protocol != protocol10 {
+		s.parseProperties(k)
+	}
+	return s, k.finish()
+}
+
+func (e *shovelEnd) parse(k *shovelKeys, side string, isAdministrator bool) {
+	e.parseURIs(k, side+"-uri", isAdministrator)
+	if e.protocol == protocol10 {
+		if e.address = k.name(side + "-address"); e.address == "" {
+			k.fail("Key \"%s-address\" not found", side)
+		}
+		return
+	}
+	e.queue, e.exchange, e.key = k.name(side+"-queue"), k.text(side+"-exchange"), k.text(side+"-exchange-key")
+	e.queueArgs, e.predeclared = k.table(side+"-queue-args"), k.flag(side+"-predeclared")
+	if e.queue != "" && e.exchange != nil {
+		k.fail("Cannot specify '%s-exchange' and '%[1]s-queue'", side)
+	}
+}
+
+func (e *shovelEnd) parseURIs(k *shovelKeys, key string, isAdministrator bool) {
+	_, value, ok := k.take(key)
+	if !ok {
+		k.fail("Key %q not found", key)
+		return
+	}
+	var problem string
+	if e.uris, problem = checkURIs(value, isAdministrator); problem != "" {
+		k.fail("%s %s", key, problem)
+	}
+	for i, uri := range e.uris {
+		switch parsed, _ := parseURI(uri); {
+		case e.protocol == protocolLocal:
+			e.uris[i] = localURI(parsed.vhost)
+		case e.protocol == protocol10 && parsed.isLocal():
+			k.fail("%s needs a host, because this broker does not speak AMQP 1.0", key)
+		}
+	}
+}
+
+func (s *shovel) parseReconnectDelay(k *shovelKeys) {
+	s.reconnectDelay = shovelReconnectDelay
+	if _, value, ok := k.take("reconnect-delay"); ok {
+		number, _ := value.(json.Number)
+		seconds, err := number.Float64()
+		if err != nil || seconds < 0 {
+			k.fail("reconnect-delay should be a number of seconds, or 0 for no reconnect")
+		}
+		if s.reconnectDelay = 0; seconds > 0 {
+			s.reconnectDelay = max(time.Duration(min(seconds, maxShovelDelay.Seconds())*float64(time.Second)), minShovelDelay)
+		}
+	}
+}
+
+func (s *shovel) parseSource(k *shovelKeys) {
+	if s.from.protocol != protocol10 {
+		s.consumerArgs = k.table("src-consumer-args")
+		if s.from.queue == "" && s.from.exchange == nil {
+			k.fail("Must specify 'src-exchange' or 'src-queue'")
+		}
+	}
+	if n, ok := k.whole(maxPrefetch, "src-prefetch-count", "prefetch-count"); ok {
+		s.prefetch = int(n)
+	}
+	name, value, ok := k.take("src-delete-after", "delete-after")
+	number, _ := value.(json.Number)
+	n, err := number.Int64()
+	switch {
+	case !ok || value == "never":
+		s.deleteAfter = deleteNever
+	case value == "queue-length" && s.from.protocol == protocol10:
+		k.fail("%s can't be \"queue-length\" with AMQP 1.0, which does not tell a queue's length", name)
+	case value == "queue-length":
+		s.deleteAfter = deleteQueueLength
+	case err != nil || n < 0:
+		k.fail("%s should be a number greater than or equal to 0, \"never\" or \"queue-length\"", name)
+	case s.ackMode == NoAck:
+		k.fail("Cannot specify 'no-ack' and numerical 'delete-after'")
+	default:
+		s.deleteAfter = int(min(n, math.MaxInt/2))
+	}
+}
+
+// parseProperties reads dest-publish-properties. An empty string removes a property.
+func (s *shovel) parseProperties(outer *shovelKeys) {
+	name, k := outer.nested("dest-publish-properties", "publish-properties")
+	defer outer.finishNested(name, k)
+	text := func(key string, field func(*amqp.Publishing) *string) {
+		if value := k.text(key); value != nil {
+			s.overwrites = append(s.overwrites, func(p *amqp.Publishing) { *field(p) = *value })
+		}
+	}
+	number := func(key string, most int64, set func(*amqp.Publishing, int64)) {
+		if n, ok := k.whole(most, key); ok {
+			s.overwrites = append(s.overwrites, func(p *amqp.Publishing) { set(p, n) })
+		}
+	}
+	text("content_type", func(p *amqp.Publishing) *string { return &p.ContentType })
+	text("content_encoding", func(p *amqp.Publishing) *string { return &p.ContentEncoding })
+	text("correlation_id", func(p *amqp.Publishing) *string { return &p.CorrelationId })
+	text("reply_to", func(p *amqp.Publishing) *string { return &p.ReplyTo })
+	text("expiration", func(p *amqp.Publishing) *string { return &p.Expiration })
+	text("message_id", func(p *amqp.Publishing) *string { return &p.MessageId })
+	text("type", func(p *amqp.Publishing) *string { return &p.Type })
+	text("user_id", func(p *amqp.Publishing) *string { return &p.UserId })
+	text("app_id", func(p *amqp.Publishing) *string { return &p.AppId })
+	k.text("cluster_id") // AMQP 0-9-1 has retired this property, and the library does not send it.
+	number("delivery_mode", math.MaxUint8, func(p *amqp.Publishing, n int64) { p.DeliveryMode = uint8(n) })
+	number("priority", math.MaxUint8, func(p *amqp.Publishing, n int64) { p.Priority = uint8(n) })
+	number("timestamp", math.MaxInt64, func(p *amqp.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) })
+}
