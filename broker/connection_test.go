@@ -213,6 +213,8 @@ func (damagedContents) Content(entry.GroupID, entry.Ref) (entry.Content, error) 
 	return entry.Content{}, errors.New("checksum does not match")
 }
 
+func (damagedContents) Session(entry.GroupID, entry.Ref) (entry.SessionID, error) { return 1, nil }
+
 func (damagedContents) Expect(gateway.UpcomingBodies) {}
 
 func (damagedContents) Release() {}

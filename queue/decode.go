@@ -99,6 +99,22 @@ func (b *Batch) Open(payload []byte) error {
 	return b.Err()
 }
 
+// FirstSession returns the first session in a batch that is not the leader's own, or 0 if there is
+// none. The batch may be cut off anywhere after the header of that session's submission.
+func FirstSession(batch []byte) entry.SessionID {
+	r := varint.NewReader(batch)
+	r.Byte()   // the version
+	r.Uint64() // the time
+	for r.Len() > 0 && !r.Failed() {
+		if session := r.Uint64(); session != 0 && !r.Failed() {
+			return entry.SessionID(session)
+		}
+		r.Uvarint()
+		r.Bytes()
+	}
+	return 0
+}
+
 // close releases the payload. It also releases the range buffer if the buffer is too large to keep.
 func (b *Batch) close() {
 	*b = Batch{ranges: b.ranges}

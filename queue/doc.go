@@ -48,6 +48,7 @@
 //	a message dies, or a new leader finds it dead   death.go
 //	a repeated dead letter is recognized            dead_letter.go: Machine.receive
 //	a queue is relocated from another group         arrival.go
+//	a deleted queue is recreated after a crash      recreate.go
 //
 // # The states of a message
 //

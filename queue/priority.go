@@ -101,10 +101,10 @@ func (q *queueState) eachLevel(fn func(l *Level, base uint64)) {
 // Published returns the number of messages ever enqueued.
 func (i *Info) Published() uint64 {
 	n := uint64(i.Last)
-	for rank, l := range i.Lower {
-		n += uint64(l.Last) - baseOf(rank+1)
+	for _, l := range i.Lower {
+		n += uint64(l.Last)
 	}
-	return n
+	return n % (1 << generationShift) // The higher bits hold the ranks and the generation.
 }
 
 // purgeable returns the arguments for purging all messages: the highest id, and the ranges of unused

@@ -3,6 +3,7 @@ package amqp
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 )
 
 // propertyKind is the elementary type of a property.
@@ -62,11 +63,32 @@ func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
 // headers, which keep their order. A malformed p is appended unchanged.
 // REQUIRES: len(key) ≤ 255.
 func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte {
+	return p.appendEdited(dst, []string{key}, func(dst []byte) []byte {
+		return binary.BigEndian.AppendUint64(append(appendShort(dst, key), 'l'), uint64(n))
+	})
+}
+
+// AppendWithBytes is like AppendWithInteger, for a byte array (field type x).
+func (p RawProperties) AppendWithBytes(dst []byte, key string, value []byte) []byte {
+	return p.appendEdited(dst, []string{key}, func(dst []byte) []byte {
+		return append(binary.BigEndian.AppendUint32(append(appendShort(dst, key), 'x'), uint32(len(value))), value...)
+	})
+}
+
+// AppendWithout appends p to dst, without the given headers. If no header is left, the result has no
+// table of headers. A malformed p is appended unchanged.
+func (p RawProperties) AppendWithout(dst []byte, keys ...string) []byte {
+	return p.appendEdited(dst, keys, func(dst []byte) []byte { return dst })
+}
+
+// appendEdited appends p to dst, without the removed headers and with the headers that add appends.
+func (p RawProperties) appendEdited(dst []byte, removed []string, add func([]byte) []byte) []byte {
 	start, ok := p.offset(FlagHeaders)
 	if !ok || !p.valid() {
 		return append(dst, p...)
 	}
 	old, _ := p.value(FlagHeaders)
+	flags := len(dst)
 	dst = binary.BigEndian.AppendUint16(dst, p.Flags()|FlagHeaders)
 	dst = append(dst, p[2:start]...)
 	table := len(dst)
@@ -74,15 +96,18 @@ func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte
 	if len(old) > 4 {
 		for b := old[4:]; len(b) > 0; {
 			name, _, _, rest, _ := cutEntry(b)
-			if string(name) != key {
+			if !slices.ContainsFunc(removed, func(key string) bool { return key == string(name) }) {
 				dst = append(dst, b[:len(b)-len(rest)]...)
 			}
 			b = rest
 		}
 	}
-	dst = append(appendShort(dst, key), 'l')
-	dst = binary.BigEndian.AppendUint64(dst, uint64(n))
-	binary.BigEndian.PutUint32(dst[table:], uint32(len(dst)-table-4))
+	if dst = add(dst); len(dst) > table+4 {
+		binary.BigEndian.PutUint32(dst[table:], uint32(len(dst)-table-4))
+	} else {
+		binary.BigEndian.PutUint16(dst[flags:], p.Flags()&^FlagHeaders)
+		dst = dst[:table]
+	}
 	return append(dst, p[start+len(old):]...)
 }
 

@@ -97,6 +97,8 @@ type Group interface {
 type Bodies interface {
 	// Content returns a message's content, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
+	// Session returns the session for a message's entry.Identity. It also ends the last content's validity.
+	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
 	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)
 	// Release frees the memory that is kept for the next call of Content. It is called before an idle

@@ -70,6 +70,8 @@ type connection struct {
 	latePublishes latePublishes
 	tally         tally // the reader's local counts, which it later adds to the shared counters
 
+	linkProperties []byte // reused by withoutLinkProducer
+
 	outbox outbox
 	// Guarded by the outbox's mutex.
 	counts       figures.Counters

@@ -24,7 +24,7 @@ const (
 	// broker and at its queue's leader.
 	maxConsumers = 1 << 16
 	// maxShownArguments limits the encoded size of the arguments of basic.consume. Up to this size, all
-	// arguments are kept. They are kept only for display: the broker itself uses only x-priority.
+	// arguments are kept. They are kept for display: the broker itself needs only x-priority later.
 	maxShownArguments = 1 << 10
 )
 
@@ -39,6 +39,7 @@ type consumer struct {
 	exclusive    bool
 	prefetch     uint32
 	arguments    amqp.Table
+	identities   *identities // nil unless the client asked for them
 
 	// get is true for a basic.get. written is an optional callback that runs after get-ok is written to
 	// the socket.
@@ -77,6 +78,7 @@ func (ch *channel) basicConsume(ctx context.Context, m *amqp.BasicConsume) error
 	s := &consumer{
 		id: c.server.newConsumerID(), tag: m.ConsumerTag, channel: ch, queue: q, channelQueue: ch.channelQueue(q, b, false),
 		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.Load(), arguments: keptArguments(m.Arguments),
+		identities: identitiesFor(m.Arguments),
 	}
 	ch.run(ctx, m.ID(), func(ctx context.Context) error { return s.attach(ctx, m.NoWait) })
 	return nil

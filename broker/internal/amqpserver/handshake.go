@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -94,6 +95,7 @@ func serverProperties(c Config) amqp.Table {
 			"authentication_failure_close": true,
 			"per_consumer_qos":             true,
 			"direct_reply_to":              true,
+			entry.LinkProducerCapability:   true,
 		},
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
@@ -114,6 +116,11 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
 		if members := state.Members(); members != nil {
 			properties[clusterIDKey] = fmt.Sprintf("%016x", members.Cluster)
+		}
+		if s.identifies(state) {
+			capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
+			capabilities[entry.IdentityCapability] = true
+			properties["capabilities"] = capabilities
 		}
 	})
 	if nodes := s.config.Cluster.ClientAddresses(client); len(nodes) > 0 {

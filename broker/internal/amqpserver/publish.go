@@ -149,6 +149,9 @@ func (ch *channel) contentHeader(payload []byte) error {
 		return err
 	}
 	in.keepOptions(options)
+	if options.Sequence > 0 {
+		properties = c.withoutLinkProducer(properties, options.Producer)
+	}
 	var more, bcc []string
 	if options.Rewrites {
 		if properties, more, bcc, err = rewriteHeaders(properties); err != nil {

@@ -182,6 +182,9 @@ func (c *connection) followQueue(s *consumer) {
 		id: c.server.newConsumerID(), tag: s.tag, channel: ch, queue: q, channelQueue: ch.channelQueue(q, b, false),
 		noAck: s.noAck, exclusive: s.exclusive, prefetch: s.prefetch, arguments: s.arguments, maxUnwritten: s.maxUnwritten,
 	}
+	if s.identities != nil {
+		next.identities = new(identities)
+	}
 	spec := next.spec()
 	former := s.channelQueue.buffer.group
 	spec.Precedence = max(former.Precedence(s.id), 1) // Rank the replacement ahead of new consumers.

@@ -36,6 +36,7 @@ type Config struct {
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may run at a time; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
+	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
 	Logger           *slog.Logger
 	Cluster          Cluster
 	// Group returns the handle to a group, or nil if this broker can't reach it.

@@ -57,6 +57,8 @@ type namedBodies struct{}
 func (namedBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content, error) {
 	return entry.Content{Properties: []byte{0, 0}, Body: fmt.Append(nil, ref.Index)}, nil
 }
+func (namedBodies) Session(entry.GroupID, entry.Ref) (entry.SessionID, error) { return 1, nil }
+
 func (namedBodies) Expect(gateway.UpcomingBodies) {}
 func (namedBodies) Release()                      {}
 

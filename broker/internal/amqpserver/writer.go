@@ -172,7 +172,13 @@ func (w *writer) encode(d *delivery) error {
 			return nil
 		}
 	}
-	content, err := w.bodies.Content(to.channelQueue.buffer.id, d.ref)
+	var content entry.Content
+	var err error
+	if to.identities == nil {
+		content, err = w.bodies.Content(to.channelQueue.buffer.id, d.ref)
+	} else {
+		content, err = w.identifiedContent(d)
+	}
 	switch {
 	case err != nil && !channel.isOpen():
 		return nil // The channel closed while the body was fetched from another broker.

@@ -46,7 +46,10 @@ type Reader struct {
 	// fetched holds the bodies that were last fetched from another broker. r.fetchedOf is their group.
 	fetched   map[entry.Ref][]byte
 	fetchedOf entry.GroupID
+	session   entrySession // the last result of Session
 }
+
+func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this broker", g) }
 
 // Content returns a message's content, which is valid until the next call.
 //
@@ -82,7 +85,7 @@ func (r *Reader) Expect(upcoming gateway.UpcomingBodies) { r.upcoming, r.passed 
 
 // Release frees the reader's buffers while its connection is idle.
 func (r *Reader) Release() {
-	r.index, r.payload, r.upcoming, r.fetched = 0, nil, nil, nil
+	r.index, r.payload, r.upcoming, r.fetched, r.session = 0, nil, nil, nil, entrySession{}
 	if r.buffer != nil {
 		buffer := r.buffer
 		buffersFor(cap(buffer)).Put(&buffer)
@@ -112,7 +115,7 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	r.index, r.payload = 0, nil
 	group := r.source.Groups.Get(g)
 	if group == nil {
-		return fmt.Errorf("no group %d on this broker", g)
+		return noGroup(g)
 	}
 	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.KeepsCopy(g) {
 		return errIncompleteCopy
@@ -158,7 +161,7 @@ func (r *Reader) readEntry(group *queuegroup.Group, ref entry.Ref) (payload []by
 func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	w := r.source.Gateways.Get(g)
 	if w == nil || r.source.Peers == nil {
-		return nil, fmt.Errorf("no group %d on this broker", g)
+		return nil, noGroup(g)
 	}
 	if b, ok := r.fetched[ref]; ok && r.fetchedOf == g {
 		return b, nil

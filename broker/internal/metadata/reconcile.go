@@ -30,7 +30,9 @@ import (
 // attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
+	var now time.Time
 	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
+		now = g.Loop().Now()
 		queues := g.State().Queues()
 		for _, id := range queues {
 			info, _ := g.State().Queue(id)
@@ -87,7 +89,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	}
 	for _, id := range slices.Sorted(maps.Keys(registered)) {
 		q := registered[id]
-		ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
+		ops = m.appendRecreate(ops, q, now)
 		m.Logger.Info("recreating a registered queue that its group lacks", "queue", q.Name, "vhost", q.Vhost, "group", g.ID())
 	}
 	if len(ops) == 0 {
@@ -95,6 +97,14 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	}
 	_, err = m.Gateways.Get(g.ID()).SubmitAndWait(ctx, ops)
 	return left, err
+}
+
+// appendRecreate appends the op that recreates a registered queue in its group.
+func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
+	if m.FormatLevel() < topology.LinkLevel {
+		return queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
+	}
+	return queue.AppendRecreate(ops, q.ID, queueargs.Settings(q), now)
 }
 
 func has[K comparable, V any](m map[K]V, key K) bool {

@@ -101,6 +101,11 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 	return name, uint64(n), nil
 }
 
+// AppendWithoutProducer appends the properties without the two headers of an idempotent producer.
+func AppendWithoutProducer(dst []byte, properties amqp.RawProperties) []byte {
+	return properties.AppendWithout(dst, producerKey, sequenceKey)
+}
+
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
 // nothing for a publish without a producer. Below format level 1, the caller must pass "" as the user.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
