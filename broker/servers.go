@@ -62,7 +62,7 @@ func (b *Broker) stopHTTP(ctx context.Context) error {
 func (b *Broker) components() management.Components {
 	return management.Components{
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,
-		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(),
+		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links,
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,

@@ -36,7 +36,7 @@ type putOwnedParameter struct {
 
 func (o putOwnedParameter) apply(s *State, _ *Effects) OpResult {
 	p := &o.parameter
-	if s.users[p.Owner] == nil {
+	if s.Actor(p.Owner) == nil {
 		return OpResult{Code: NoUser, Name: p.Owner}
 	}
 	return s.storeParameter(p, storedParameter{p.Value, p.Owner, cmp.Or(o.revision, s.applied)})
