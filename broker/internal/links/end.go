@@ -151,7 +151,7 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 
 func (a *Attempt) ownerIsAdministrator() (is bool) {
 	a.Config.Metadata.View(func(s *topology.State) {
-		u := s.User(a.Owner)
+		u := s.Actor(a.Owner)
 		is = u != nil && u.HasTag(topology.Administrator)
 	})
 	return is

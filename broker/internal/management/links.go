@@ -21,12 +21,9 @@ const (
 	levelInterval = 10 * time.Millisecond
 )
 
-// hasLinks reports whether the engine of links may be used.
-func (s *Source) hasLinks() bool { return s.isOpen.Load() && s.Links != nil }
-
 // PlannedLinks implements admin.Links.
 func (s *Source) PlannedLinks() []httpapi.Link {
-	if !s.hasLinks() {
+	if !s.isOpen.Load() {
 		return nil
 	}
 	return s.Links.Planned()
@@ -34,7 +31,7 @@ func (s *Source) PlannedLinks() []httpapi.Link {
 
 // RunningLinks implements admin.Links.
 func (s *Source) RunningLinks() []httpapi.Link {
-	if !s.hasLinks() {
+	if !s.isOpen.Load() {
 		return nil
 	}
 	return s.Links.Statuses()
