@@ -16,7 +16,7 @@ type federated struct {
 
 // namesUpstreams reports whether a policy's definition turns on federation.
 func namesUpstreams(definition amqp.Table) bool {
-	return definition["federation-upstream"] != nil || definition["federation-upstream-set"] != nil || definition["federation-upstream-pattern"] != nil
+	return definition[UpstreamSetting] != nil || definition[UpstreamSetSetting] != nil || definition[UpstreamPatternSetting] != nil
 }
 
 // noteExchange records an exchange's new policies. They are nil for a deleted exchange.

@@ -51,10 +51,13 @@ func (s Site) Fields() map[string]any {
 	return hop
 }
 
-// Is reports whether both are the same site. The ids count only if both are known.
+// Is reports whether both are the same site. It compares the clusters' ids if both are known,
+// because names can change and repeat.
 func (s Site) Is(other Site) bool {
-	return s.Cluster != "" && s.Cluster == other.Cluster && s.Vhost == other.Vhost &&
-		(s.ClusterID == other.ClusterID || s.ClusterID == "" || other.ClusterID == "")
+	if s.ClusterID != "" && other.ClusterID != "" {
+		return s.ClusterID == other.ClusterID && s.Vhost == other.Vhost
+	}
+	return s.Cluster != "" && s.Cluster == other.Cluster && s.Vhost == other.Vhost
 }
 
 // Downstream is the site at which a federation link ends, and the number of links that a message

@@ -51,6 +51,8 @@ type Engine struct {
 	wake   chan struct{} // signals that a link's goroutine has ended
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the engine's goroutine has ended
+	// cleanUps holds the goroutines of cleanUpAfter.
+	cleanUps sync.WaitGroup
 
 	// The engine's goroutine owns these fields. After its end, HandOver owns them.
 	lease  lease
@@ -102,7 +104,8 @@ func (e *Engine) HandOver(ctx context.Context) {
 // run does a round after each change. Without links it has no timer.
 func (e *Engine) run(ctx context.Context) {
 	defer close(e.done)
-	defer e.stopAll()
+	defer e.cleanUps.Wait()
+	defer e.stopAll(ctx)
 	for {
 		var next <-chan time.Time
 		if e.round(ctx) {
@@ -135,12 +138,12 @@ func (e *Engine) round(ctx context.Context) (busy bool) {
 		return true
 	}
 	own := e.own(v, serves)
-	if e.stopOthers(v, own); len(own) > 0 {
+	if e.stopOthers(ctx, v, own); len(own) > 0 {
 		e.lease.keep(ctx)
 		held := e.lease.valid()
 		v = e.views.current() // Read the topology after the lease, because a new lease updates the topology.
 		own = e.own(v, serves)
-		if e.stopOthers(v, own); held {
+		if e.stopOthers(ctx, v, own); held {
 			e.startMissing(v, own)
 		}
 	} else if len(e.mu.runners) == 0 {
@@ -169,7 +172,7 @@ func (e *Engine) own(v *view, serves bool) map[topology.LinkID]uint64 {
 }
 
 // stopOthers stops the runners that are outdated, and forgets them once they have ended.
-func (e *Engine) stopOthers(v *view, own map[topology.LinkID]uint64) {
+func (e *Engine) stopOthers(ctx context.Context, v *view, own map[topology.LinkID]uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
@@ -179,6 +182,7 @@ func (e *Engine) stopOthers(v *view, own map[topology.LinkID]uint64) {
 		}
 		if r.sample(now); r.stopping && r.idle() {
 			delete(e.mu.runners, id)
+			e.cleanUpAfter(ctx, r, v)
 		}
 	}
 }
@@ -237,11 +241,11 @@ func (e *Engine) commit(ctx context.Context, ops []byte) bool {
 }
 
 // stopAll stops all links and waits for them.
-func (e *Engine) stopAll() {
-	e.stopOthers(nil, nil)
+func (e *Engine) stopAll(ctx context.Context) {
+	e.stopOthers(ctx, nil, nil)
 	for _, r := range e.mu.runners {
 		<-r.done
 	}
-	e.stopOthers(nil, nil)
+	e.stopOthers(ctx, nil, nil)
 	e.lease.drop()
 }

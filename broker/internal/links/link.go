@@ -37,6 +37,9 @@ type Spec struct {
 	// the status, so the error must hold no secrets. If Run returns nil before ctx ends, a shovel or
 	// a move is finished, and the engine deletes its parameter.
 	Run func(ctx context.Context, a *Attempt) error
+	// CleanUp, if not nil, is called on the link's broker after the link was removed or its Settings have
+	// changed. The changed link may already run. After an error the engine calls CleanUp again.
+	CleanUp func(ctx context.Context, a *Attempt) error
 }
 
 // Plan returns all links of the cluster. It is deterministic, and the result does not refer to s.
@@ -44,6 +47,7 @@ type Spec struct {
 func Plan(s *topology.State) []Spec {
 	var specs []Spec
 	specs = append(specs, planShovels(s)...)
+	specs = append(specs, planFederation(s)...)
 	return specs
 }
 
@@ -53,6 +57,10 @@ func Check(p topology.Parameter, isAdministrator bool) (problem string) {
 	switch p.Component {
 	case "shovel":
 		return checkShovel(p.Value, isAdministrator)
+	case topology.UpstreamComponent:
+		return checkUpstream(p, isAdministrator)
+	case topology.UpstreamSetComponent:
+		return checkUpstreamSet(p)
 	}
 	return ""
 }
@@ -72,6 +80,7 @@ type Config struct {
 	// Name is this broker's name.
 	Name     string
 	Metadata Metadata
+	Watcher  Watcher
 	// Connect opens an AMQP 0-9-1 connection to this broker without a socket. The connection has the
 	// rights of user, whichever login it sends. client is the address that lists of connections show.
 	Connect func(client net.Addr, user string) (net.Conn, error)

@@ -1,0 +1,252 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	codec "github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+const (
+	// boundFromArgument holds a table for each link that a binding has passed, newest first. Bindings
+	// travel against the messages. Without this record, two clusters that federate each other would
+	// keep each other's bindings for ever.
+	boundFromArgument = "x-bound-from"
+	// followPause lets changes of the topology collect, so that a burst of them costs few comparisons.
+	followPause = 20 * time.Millisecond
+	// An upstream doesn't tell the link when somebody deletes an exchange, and its bindings with it. So
+	// the link repeats its bindings every repairInterval, plus repairPerBinding for each.
+	repairInterval   = 30 * time.Second
+	repairPerBinding = 10 * time.Millisecond
+)
+
+// binder keeps the bindings at the upstream equal to those of the federated exchange.
+type binder struct {
+	link    *federationLink
+	attempt *Attempt
+	end     *End
+	kind    string // of the internal exchanges
+	queue   string
+
+	suffix string                     // of the internal exchange in use: "A" or "B"
+	bound  map[string]upstreamBinding // the bindings to that exchange, by key and encoded arguments
+}
+
+type upstreamBinding struct {
+	key       string
+	arguments codec.Table
+}
+
+// internalExchange returns the name of one of a link's two internal exchanges.
+func internalExchange(queue, suffix string) string { return queue + " " + suffix }
+
+// rebuild replaces the internal exchange. At every moment, one of the two has the bindings in force.
+func (b *binder) rebuild() error {
+	if err := b.ensureSource(); err != nil {
+		return err
+	}
+	hasA, err := b.end.hasExchange(internalExchange(b.queue, "A"))
+	if err != nil {
+		return err
+	}
+	if !hasA {
+		return b.replace("B", "A", true)
+	}
+	hasB, err := b.end.hasExchange(internalExchange(b.queue, "B"))
+	if err == nil && hasB {
+		// An earlier rebuild was interrupted, and either exchange may be the incomplete one.
+		err = b.replace("B", "A", false)
+	}
+	if err != nil {
+		return err
+	}
+	return b.replace("A", "B", true)
+}
+
+// replace gives one internal exchange all bindings, and then deletes the other.
+func (b *binder) replace(old, next string, declare bool) error {
+	b.suffix, b.bound = next, nil
+	name := internalExchange(b.queue, next)
+	if declare {
+		arguments := amqp.Table(b.link.downstream().Arguments())
+		arguments[purposeArgument] = "federation"
+		// The exchange is auto-delete, so it goes away when the queue expires.
+		err := b.end.Channel.ExchangeDeclare(name, b.kind, true, true, true, false, arguments)
+		var refusal *amqp.Error
+		if errors.As(err, &refusal) && (refusal.Code == amqp.CommandInvalid || strings.Contains(refusal.Reason, "exchange type")) {
+			return errUnknownKind
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := b.end.Channel.QueueBind(b.queue, "", name, false, nil); err != nil {
+		return err
+	}
+	if _, err := b.update(); err != nil {
+		return err
+	}
+	return b.end.Channel.ExchangeDelete(internalExchange(b.queue, old), false, false)
+}
+
+// ensureSource declares the source exchange like the federated one, unless it exists.
+func (b *binder) ensureSource() error {
+	if there, err := b.end.hasExchange(b.link.source); there || err != nil {
+		return err
+	}
+	var x *topology.Exchange
+	b.attempt.Config.Metadata.View(func(s *topology.State) { x = s.Exchange(b.link.id.Vhost, b.link.id.Name) })
+	if x == nil {
+		return fmt.Errorf("the federated exchange '%s' was deleted", b.link.id.Name)
+	}
+	return b.end.Channel.ExchangeDeclare(b.link.source, x.Kind, x.Durable, x.AutoDelete, false, false, clientTable(x.Arguments))
+}
+
+// follow passes changes of bindings to the upstream, until ctx ends or the upstream fails.
+func (b *binder) follow(ctx context.Context) error {
+	for {
+		interval, cancel := context.WithTimeout(ctx, repairInterval+time.Duration(len(b.bound))*repairPerBinding)
+		err := b.followUntil(interval)
+		cancel()
+		if err == nil && ctx.Err() == nil {
+			err = b.repair()
+		}
+		if err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// followUntil returns nil when ctx ends.
+func (b *binder) followUntil(ctx context.Context) error {
+	for {
+		applied, err := b.update()
+		if err != nil {
+			return err
+		}
+		select {
+		case <-time.After(followPause):
+		case <-ctx.Done():
+		}
+		if err := b.attempt.Config.Watcher.AwaitNext(ctx, applied); ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// repair repeats all bindings. If an exchange is missing it fails, and the next attempt declares it.
+func (b *binder) repair() error {
+	name := internalExchange(b.queue, b.suffix)
+	for _, u := range b.bound {
+		if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+			return err
+		}
+	}
+	return b.end.Channel.QueueBind(b.queue, "", name, false, nil)
+}
+
+// update adds the missing bindings, and only then removes the stale ones. It returns the version of
+// the topology that the upstream now reflects.
+func (b *binder) update() (applied uint64, err error) {
+	var local []topology.Binding
+	b.attempt.Config.Metadata.View(func(s *topology.State) {
+		local, applied = s.BindingsFrom(b.link.id.Vhost, b.link.id.Name), s.Applied()
+	})
+	wanted, there := make(map[string]upstreamBinding, len(local)), siteOf(b.end)
+	for _, l := range local {
+		if arguments, travels := b.link.upstreamArguments(l.Arguments, there, b.suffix); travels {
+			encoded, err := codec.AppendTable(nil, arguments)
+			if err != nil {
+				return 0, fmt.Errorf("the binding with the key '%s': %w", l.RoutingKey, err)
+			}
+			wanted[string(encoded)+l.RoutingKey] = upstreamBinding{l.RoutingKey, arguments}
+		}
+	}
+	name := internalExchange(b.queue, b.suffix)
+	for id, u := range wanted {
+		if _, done := b.bound[id]; !done {
+			if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+				return 0, err
+			}
+		}
+	}
+	for id, u := range b.bound {
+		if _, stays := wanted[id]; !stays {
+			if err := b.end.Channel.ExchangeUnbind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+				return 0, err
+			}
+		}
+	}
+	b.bound = wanted
+	return applied, nil
+}
+
+// upstreamArguments returns the arguments that a binding gets at the upstream. A binding travels only as
+// far as messages can come from, and never back to a site that it has passed.
+func (l *federationLink) upstreamArguments(local codec.Table, there topology.Site, suffix string) (arguments codec.Table, travels bool) {
+	hops := l.maxHops
+	list, _ := local[boundFromArgument].([]any)
+	var passed []any
+	for _, item := range list {
+		hop, isTable := item.(codec.Table)
+		if !isTable {
+			continue
+		}
+		if left, ok := codec.Integer(hop["hops"]); ok && len(passed) == 0 {
+			hops = min(hops, max(left, 1)-1)
+		}
+		if hops == 0 || topology.SiteOf(hop).Is(there) {
+			return nil, false
+		}
+		passed = append(passed, hop)
+	}
+	newest := codec.Table(l.here.Fields())
+	// The suffix keeps the bindings of the two internal exchanges apart. A RabbitMQ that passes them on
+	// would otherwise remove the new exchange's bindings together with the old one's.
+	newest["exchange"], newest["hops"] = l.id.Vhost+":"+l.id.Name+" "+suffix, int16(hops)
+	arguments = codec.Table{}
+	maps.Copy(arguments, local)
+	arguments[boundFromArgument] = append([]any{newest}, passed...)
+	if local["x-match"] == "all-with-x" {
+		// No message would match the new argument. The federated exchange applies the full condition.
+		arguments["x-match"] = "all"
+	}
+	return arguments, true
+}
+
+// clientTable converts a table of the topology to the types of amqp091-go.
+func clientTable(t codec.Table) amqp.Table {
+	converted := make(amqp.Table, len(t))
+	for name, value := range t {
+		converted[name] = clientValue(value)
+	}
+	return converted
+}
+
+func clientValue(value any) any {
+	switch v := value.(type) {
+	case codec.Table:
+		return clientTable(v)
+	case []any:
+		list := make([]any, len(v))
+		for i := range v {
+			list[i] = clientValue(v[i])
+		}
+		return list
+	case codec.Decimal:
+		return amqp.Decimal{Scale: v.Scale, Value: int32(v.Value)}
+	}
+	return value
+}

@@ -1,0 +1,155 @@
+package links
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// An exchange link declares these objects at its upstream:
+//
+//	source exchange --(the keys that are bound here)--> internal exchange --> upstream queue
+//
+// The queue collects messages while the link is down. AMQP can't list bindings, so after a reconnect
+// the link can't tell which are stale. It builds a second internal exchange, and then deletes the
+// first. A message that passes both reaches the queue only once.
+
+// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
+var errUnknownKind = errors.New("unknown exchange type")
+
+// runExchange makes one attempt of an exchange link.
+func (l *federationLink) runExchange(ctx context.Context, a *Attempt) error {
+	err := l.runExchangeWith(ctx, a, topology.UpstreamExchangeKind)
+	if errors.Is(err, errUnknownKind) { // That refusal closes the connection.
+		return l.runExchangeWith(ctx, a, amqp.ExchangeFanout)
+	}
+	return err
+}
+
+func (l *federationLink) runExchangeWith(ctx context.Context, a *Attempt, internalKind string) error {
+	from, to, err := l.dialBoth(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	defer to.Close()
+	b := &binder{link: l, attempt: a, end: from, kind: internalKind, queue: l.upstreamQueue(from.Vhost)}
+	if err := l.declareUpstreamQueue(a, from, b.queue); err != nil {
+		return atSource(from.Explain(err))
+	}
+	if err := b.rebuild(); err != nil {
+		return atSource(from.Explain(err))
+	}
+	pump := l.exchangePump(from, to, b.queue)
+	return together(ctx,
+		func(ctx context.Context) error { return pump.Run(ctx, a) },
+		func(ctx context.Context) error { return atSource(from.Explain(b.follow(ctx))) })
+}
+
+// exchangePump returns the pump from an upstream queue to the federated exchange. Its publishes are
+// not mandatory, because a message may have lost its last binding here while it waited.
+func (l *federationLink) exchangePump(from, to *End, queue string) *Pump {
+	hop := siteOf(from).Fields()
+	hop["uri"], hop["exchange"] = from.URI, l.source
+	return l.pump(from, to, queue, func(d *amqp.Delivery, out *Outgoing) bool {
+		if !topology.MayTravel(d.Headers, l.downstream()) { // The internal exchange may be a plain fanout.
+			return false
+		}
+		newest := amqp.Table(maps.Clone(hop))
+		newest["redelivered"] = d.Redelivered
+		out.Exchange = l.id.Name
+		out.SetHeader(topology.ReceivedFromHeader, append([]any{newest}, tablesIn(d.Headers[topology.ReceivedFromHeader])...))
+		return true
+	})
+}
+
+func (l *federationLink) downstream() topology.Downstream {
+	return topology.Downstream{Site: l.here, MaxHops: l.maxHops}
+}
+
+// tablesIn returns the tables in a list of hops. A client may have put anything there; the rest is
+// left out, because RabbitMQ would count it as hops.
+func tablesIn(value any) (tables []any) {
+	list, _ := value.([]any)
+	for _, item := range list {
+		if _, isTable := item.(amqp.Table); isTable {
+			tables = append(tables, item)
+		}
+	}
+	return tables
+}
+
+// upstreamQueue returns the name of the link's queue in a vhost of the upstream. The name is
+// RabbitMQ's, so a cluster that replaces a RabbitMQ and takes its name continues with its queue.
+func (l *federationLink) upstreamQueue(vhost string) string {
+	name := "federation: " + l.source + " -> " + l.here.Cluster
+	if vhost != l.id.Vhost {
+		name += ":" + l.id.Vhost
+	}
+	if vhost != l.id.Vhost || l.source != l.id.Name {
+		name += ":" + l.id.Name
+	}
+	if room := maxName - len(" A"); len(name) > room {
+		sum := sha256.Sum256([]byte(name))
+		return fmt.Sprintf("%s %x", strings.ToValidUTF8(name[:room-17], ""), sum[:8])
+	}
+	return name
+}
+
+// declareUpstreamQueue declares the link's queue. An existing queue keeps its arguments, because
+// replacing it would lose messages.
+func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) error {
+	arguments := amqp.Table{purposeArgument: "federation", "x-queue-type": l.queueType}
+	if l.expires > 0 {
+		arguments["x-expires"] = l.expires
+	}
+	if l.messageTTL >= 0 {
+		arguments["x-message-ttl"] = l.messageTTL
+	}
+	_, err := e.Channel.QueueDeclare(name, true, false, false, false, arguments)
+	if refusal := e.reopenAfter(err, amqp.PreconditionFailed); refusal != nil && strings.Contains(refusal.Reason, "inequivalent arg") {
+		a.Config.Logger.Warn("the upstream queue of a federation link keeps its old arguments; set the new ones with a policy at the upstream",
+			"vhost", l.id.Vhost, "exchange", l.id.Name, "upstream", l.id.Upstream, "queue", name, "reason", refusal.Reason)
+		return nil
+	}
+	return err
+}
+
+// reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that
+// refusal. Otherwise it returns nil.
+func (e *End) reopenAfter(err error, code int) *amqp.Error {
+	var refusal *amqp.Error
+	if !errors.As(err, &refusal) || refusal.Code != code {
+		return nil
+	}
+	ch, err := e.Connection.Channel()
+	if err != nil {
+		return nil
+	}
+	e.Channel = ch
+	return refusal
+}
+
+func (e *End) hasExchange(name string) (bool, error) {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// findQueue returns a queue's counts, or nil if the queue does not exist.
+func (e *End) findQueue(name string) (*amqp.Queue, error) {
+	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return nil, nil
+	}
+	return &q, err
+}

@@ -1,0 +1,120 @@
+package links
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// maxMilliseconds is ten years, the longest time that a queue's arguments may name.
+const maxMilliseconds = 315_360_000_000
+
+// upstream holds the settings of a federation upstream, after a set has overridden some of them.
+type upstream struct {
+	name, owner string
+	// set names the set whose owner the link has, or is empty.
+	set string
+	// problem says why the value is invalid. Older releases and imports store invalid values too.
+	problem string
+
+	uris           []string
+	prefetch       int
+	reconnectDelay time.Duration
+	ackMode        AckMode
+	trustUserID    bool
+	consumerTag    string
+
+	// These fields are for exchanges.
+	exchange       string
+	maxHops        int64
+	expires        int64 // milliseconds; 0 for never
+	messageTTL     int64 // milliseconds; negative for none
+	queueType      string
+	keepsResources bool
+
+	queue string
+}
+
+// checkUpstream returns why the value of an upstream is invalid, or "".
+func checkUpstream(p topology.Parameter, isAdministrator bool) (problem string) {
+	return parseUpstream(p, nil, isAdministrator).problem
+}
+
+// checkUpstreamSet returns why the value of a set of upstreams is invalid, or "".
+func checkUpstreamSet(p topology.Parameter) (problem string) {
+	var members []map[string]any
+	if !decodeJSON(p.Value, &members) || members == nil {
+		return `the value of an upstream set should be a list such as [{"upstream":"NAME"}]`
+	}
+	for i, member := range members {
+		k := &shovelKeys{object: member}
+		if k.name("upstream") == "" {
+			k.fail("the key upstream should name an upstream")
+		}
+		new(upstream).parseShared(k)
+		if problem := k.finish(); problem != "" {
+			return fmt.Sprintf("member %d of the set: %s", i+1, problem)
+		}
+	}
+	return ""
+}
+
+// decodeJSON decodes a value as shovelKeys needs it, and reports whether the value fits the target.
+func decodeJSON(value string, target any) bool {
+	decoder := json.NewDecoder(strings.NewReader(value))
+	decoder.UseNumber()
+	return decoder.Decode(target) == nil
+}
+
+// parseUpstream parses an upstream. The overrides come from a set, and can't replace the URIs.
+func parseUpstream(p topology.Parameter, overrides map[string]any, isAdministrator bool) upstream {
+	u, k := upstream{name: p.Name, owner: p.Owner}, &shovelKeys{}
+	if !decodeJSON(p.Value, &k.object) || k.object == nil {
+		u.problem = "the value of an upstream should be an object"
+		return u
+	}
+	var problem string
+	if _, value, given := k.take("uri"); !given {
+		k.fail("Key uri not found")
+	} else if u.uris, problem = checkURIs(value, isAdministrator); problem != "" {
+		k.fail("uri %s", problem)
+	}
+	maps.Copy(k.object, overrides)
+	u.parseShared(k)
+	u.problem = k.finish()
+	return u
+}
+
+// parseShared reads the keys that upstreams and the members of sets share.
+func (u *upstream) parseShared(k *shovelKeys) {
+	whole := func(key string, most, otherwise int64) int64 {
+		if n, given := k.whole(most, key); given {
+			return n
+		}
+		return otherwise
+	}
+	u.exchange, u.queue = orEmpty(k.text("exchange")), orEmpty(k.text("queue"))
+	if u.consumerTag = orEmpty(k.text("consumer-tag")); u.consumerTag == "" {
+		u.consumerTag = "federation-link-" + u.name
+	}
+	u.prefetch = int(whole("prefetch-count", maxPrefetch, 1000))
+	// Unlike a shovel, a federation link always reconnects. Some client libraries send 0 by default.
+	u.reconnectDelay = max(time.Duration(whole("reconnect-delay", math.MaxInt32, 5)), 1) * time.Second
+	u.ackMode = ackModes[k.choice("ack-mode", "on-confirm", "on-publish", "no-ack")]
+	u.trustUserID = k.flag("trust-user-id")
+	if u.maxHops = whole("max-hops", math.MaxInt16, 1); u.maxHops == 0 {
+		k.fail("max-hops should be at least 1")
+	}
+	u.expires, u.messageTTL = whole("expires", maxMilliseconds, 0), whole("message-ttl", maxMilliseconds, -1)
+	u.queueType = k.choice("queue-type", "classic", "quorum")
+	u.keepsResources = k.choice("resource-cleanup-mode", "default", "never") == "never"
+	// These keys have no effect.
+	k.text("ha-policy")
+	k.flag("bind-nowait")
+	k.choice("channel-use-mode", "multiple", "single")
+}
