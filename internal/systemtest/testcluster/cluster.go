@@ -53,7 +53,7 @@ type Cluster struct {
 	Ledger   *Ledger
 
 	config Config
-	wires  map[[2]int]*wire // keyed by the dialing broker and its target
+	wires  map[[2]int]*Wire // keyed by the dialing broker and its target
 	mu     struct {
 		sync.Mutex
 		problems []string
@@ -62,7 +62,7 @@ type Cluster struct {
 
 // Start starts a cluster and returns when all its brokers serve.
 func Start(ctx context.Context, config Config) (*Cluster, error) {
-	c := &Cluster{config: config, Timeline: newTimeline(config.Log), wires: make(map[[2]int]*wire)}
+	c := &Cluster{config: config, Timeline: newTimeline(config.Log), wires: make(map[[2]int]*Wire)}
 	c.Ledger = newLedger(c.Timeline, config.Brokers)
 	host := loopback()
 	addresses := hostAddresses(config.Hosts)
@@ -125,12 +125,12 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 	for _, other := range c.Brokers {
 		address := other.Backbone
 		if other != b && !config.Direct && len(config.Hosts) == 0 {
-			w, err := newWire(host, other.Backbone)
+			w, err := NewWire(host, other.Backbone)
 			if err != nil {
 				return err
 			}
 			c.wires[[2]int{b.index, other.index}] = w
-			address = w.address()
+			address = w.Address()
 		}
 		list = append(list, other.Name+"="+address)
 	}
@@ -191,7 +191,7 @@ func (c *Cluster) Close() {
 		b.kill()
 	}
 	for _, w := range c.wires {
-		w.close()
+		w.Close()
 	}
 }
 
@@ -295,9 +295,9 @@ func (c *Cluster) setWires(b *Broker, out, in Mode) {
 	for pair, w := range c.wires {
 		switch b.index {
 		case pair[0]:
-			w.set(out, in)
+			w.Set(out, in)
 		case pair[1]:
-			w.set(in, out)
+			w.Set(in, out)
 		}
 	}
 }

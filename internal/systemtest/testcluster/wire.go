@@ -18,9 +18,9 @@ const (
 	Silent
 )
 
-// wire is a TCP proxy from one broker to another broker's backbone address. It carries both
+// Wire is a TCP proxy from one broker to another broker's backbone or AMQP address. It carries both
 // directions of the connections that the first broker dials.
-type wire struct {
+type Wire struct {
 	listener net.Listener
 	target   string
 	wait     sync.WaitGroup
@@ -34,21 +34,23 @@ type wire struct {
 	}
 }
 
-func newWire(host, target string) (*wire, error) {
+// NewWire listens on a free port of host, and forwards connections to the target address.
+func NewWire(host, target string) (*Wire, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		return nil, err
 	}
-	w := &wire{listener: l, target: target}
+	w := &Wire{listener: l, target: target}
 	w.mu.conns = make(map[net.Conn]bool)
 	w.mu.changed = make(chan struct{})
 	w.wait.Go(w.accept)
 	return w, nil
 }
 
-func (w *wire) address() string { return w.listener.Addr().String() }
+// Address returns the address to dial instead of the target.
+func (w *Wire) Address() string { return w.listener.Addr().String() }
 
-func (w *wire) accept() {
+func (w *Wire) accept() {
 	for {
 		from, err := w.listener.Accept()
 		if err != nil {
@@ -59,7 +61,7 @@ func (w *wire) accept() {
 }
 
 // join proxies a connection. While the wire is silent, a new connection waits, as its SYN would.
-func (w *wire) join(from net.Conn) {
+func (w *Wire) join(from net.Conn) {
 	if !w.add(from) {
 		return
 	}
@@ -80,7 +82,7 @@ func (w *wire) join(from net.Conn) {
 
 // add registers a connection. If the wire is closed or broken, add resets the connection and returns
 // false.
-func (w *wire) add(c net.Conn) bool {
+func (w *Wire) add(c net.Conn) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.closed || w.mu.there == Broken || w.mu.back == Broken {
@@ -91,7 +93,7 @@ func (w *wire) add(c net.Conn) bool {
 	return true
 }
 
-func (w *wire) remove(c net.Conn) {
+func (w *Wire) remove(c net.Conn) {
 	w.mu.Lock()
 	delete(w.mu.conns, c)
 	w.mu.Unlock()
@@ -99,7 +101,7 @@ func (w *wire) remove(c net.Conn) {
 }
 
 // passes waits until a direction lets bytes through. It returns false if the wire breaks instead.
-func (w *wire) passes(there bool) bool {
+func (w *Wire) passes(there bool) bool {
 	for {
 		w.mu.Lock()
 		mode, changed := w.mu.back, w.mu.changed
@@ -120,7 +122,7 @@ func (w *wire) passes(there bool) bool {
 
 // carry copies the data of one direction until either end closes. It holds the data back while the
 // wire is silent.
-func (w *wire) carry(from, to net.Conn, there bool) {
+func (w *Wire) carry(from, to net.Conn, there bool) {
 	defer from.Close()
 	defer to.Close()
 	b := make([]byte, 64<<10)
@@ -138,8 +140,8 @@ func (w *wire) carry(from, to net.Conn, there bool) {
 	}
 }
 
-// set changes the directions' modes.
-func (w *wire) set(there, back Mode) {
+// Set changes the modes of the bytes to the target (there) and from the target (back).
+func (w *Wire) Set(there, back Mode) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.there, w.mu.back = there, back
@@ -150,13 +152,13 @@ func (w *wire) set(there, back Mode) {
 }
 
 // announce wakes the goroutines that wait for a change. REQUIRES: mu held.
-func (w *wire) announce() {
+func (w *Wire) announce() {
 	close(w.mu.changed)
 	w.mu.changed = make(chan struct{})
 }
 
 // reset resets all connections. REQUIRES: mu held.
-func (w *wire) reset() {
+func (w *Wire) reset() {
 	for c := range w.mu.conns {
 		reset(c)
 	}
@@ -170,8 +172,8 @@ func reset(c net.Conn) {
 	c.Close()
 }
 
-// close ends the wire and waits for its goroutines.
-func (w *wire) close() {
+// Close ends the wire and waits for its goroutines.
+func (w *Wire) Close() {
 	w.listener.Close()
 	w.mu.Lock()
 	w.mu.closed = true
