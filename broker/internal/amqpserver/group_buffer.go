@@ -83,7 +83,7 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueI
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
-	b.ops = b.conn.appendProducer(b.ops, o)
+	b.ops = b.conn.appendProducer(b.ops, o, len(queues))
 	b.ops = queueargs.AppendPublish(b.ops, queues, exchange, key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
