@@ -1,0 +1,279 @@
+package links
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+)
+
+// onceRig is a shovel from the queue "in" of one broker to the queue "out" of another. The shovel runs
+// on the destination, and reaches the source through a wire that can lose the acks.
+type onceRig struct {
+	t                   *testing.T
+	source, destination *broker.Broker
+	// These are the source's settings for its next start.
+	address, data, fsync string
+	destinationData      string
+	wire                 *testcluster.Wire
+}
+
+// newOnceRig starts the brokers. The queue "in" does not exist yet.
+func newOnceRig(t *testing.T, fsync string) *onceRig {
+	r := &onceRig{t: t, address: bt.FreeAddress(t), data: t.TempDir(), fsync: fsync, destinationData: t.TempDir()}
+	r.startSource()
+	r.startDestination()
+	r.wire = bt.ValueOf[*testcluster.Wire](t)(testcluster.NewWire("127.0.0.1", r.address))
+	t.Cleanup(r.wire.Close)
+	return r
+}
+
+func (r *onceRig) startSource() {
+	r.source, _ = bt.StartBroker(r.t, func(c *broker.Config) { c.AMQP, c.Data, c.Fsync, c.Groups = r.address, r.data, r.fsync, 2 })
+	bt.AwaitFormed(r.t, r.source)
+}
+
+func (r *onceRig) startDestination() {
+	r.destination, _ = bt.StartBroker(r.t, func(c *broker.Config) { c.Data, c.Groups = r.destinationData, 2 })
+	bt.AwaitFormed(r.t, r.destination)
+}
+
+// restartSource stops the source, and starts it on the given data directory.
+func (r *onceRig) restartSource(data string) {
+	bt.StopBroker(r.t, r.source)
+	r.data = data
+	r.startSource()
+}
+
+// shovelTo creates or changes the shovel. kind is "queue" or "exchange".
+func (r *onceRig) shovelTo(kind, name string) {
+	value := fmt.Sprintf(`{"value":{"src-uri":"amqp://guest:guest@%s","src-queue":"in","dest-uri":"amqp://","dest-%s":%q,"reconnect-delay":1}}`, r.wire.Address(), kind, name)
+	bt.Request(r.t, r.destination, bt.Guest, http.MethodPut, "parameters/shovel/%2F/once", value, http.StatusCreated, http.StatusNoContent)
+}
+
+func (r *onceRig) awaitRunning() (link httpapi.Link) {
+	r.t.Helper()
+	bt.Eventually(r.t, "the shovel to run", func() bool {
+		link = bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0]
+		return link.State == httpapi.LinkRunning
+	})
+	return link
+}
+
+// passWithoutAcks publishes messages, waits until the destination has them, and cuts the wire. The source
+// gets no ack.
+func (r *onceRig) passWithoutAcks(messages ...amqp091.Publishing) {
+	r.t.Helper()
+	r.shovelTo("queue", "out")
+	r.awaitRunning()
+	r.wire.Set(testcluster.Silent, testcluster.Passes)
+	bt.NewClient(r.t, r.source).PublishConfirmed("in", messages...)
+	out := bt.NewClient(r.t, r.destination)
+	bt.Eventually(r.t, "the messages to arrive", func() bool { return out.Messages("out") == len(messages) })
+	r.wire.Set(testcluster.Broken, testcluster.Broken)
+	in := bt.NewClient(r.t, r.source)
+	bt.Eventually(r.t, "the source to requeue the messages", func() bool { return in.Messages("in") == len(messages) })
+}
+
+// finish publishes more messages, repairs the wire, and waits until the source's queue is empty.
+func (r *onceRig) finish(bodies string) {
+	r.t.Helper()
+	bt.NewClient(r.t, r.source).PublishConfirmed("in", bt.Texts(bodies)...)
+	r.wire.Set(testcluster.Passes, testcluster.Passes)
+	bt.AwaitEmpty(r.t, r.source, "in")
+}
+
+// relocate moves a queue to the other of the broker's two groups.
+func (r *onceRig) relocate(b *broker.Broker, queue string) {
+	r.t.Helper()
+	to := 3 - bt.GroupOf(r.t, b, queue)
+	bt.Request(r.t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, to), http.StatusOK)
+	bt.Eventually(r.t, "the queue to change its group", func() bool { return bt.GroupOf(r.t, b, queue) == to })
+}
+
+func TestMessagesWithLostAcksArriveOnce(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name      string
+		inMemory  bool
+		arguments amqp091.Table
+		meanwhile func(*onceRig)
+	}{
+		{name: "in-memory queue", inMemory: true},
+		{name: "priorities and ack quorum leader", arguments: amqp091.Table{"x-max-priority": int32(3), "x-ack-quorum": "leader"}},
+		{name: "both brokers restart", meanwhile: func(r *onceRig) {
+			r.restartSource(r.data)
+			bt.StopBroker(r.t, r.destination)
+			r.startDestination()
+		}},
+		{name: "the destination's queue changes its group", meanwhile: func(r *onceRig) { r.relocate(r.destination, "out") }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			r := newOnceRig(t, "always")
+			_, err := bt.NewClient(t, r.source).QueueDeclare("in", !c.inMemory, false, false, false, c.arguments)
+			bt.Must(t, err)
+			r.passWithoutAcks(bt.Prioritized(2, 1, 0)...)
+			if c.meanwhile != nil {
+				c.meanwhile(r)
+			}
+			r.finish("new")
+			bt.NewClient(t, r.destination).ExpectQueue("out", "2-0 1-1 0-2 new")
+			if !r.awaitRunning().ExactlyOnce {
+				t.Error("the status says at least once, want exactly once")
+			}
+		})
+	}
+}
+
+// In each case the source gives the ids of the messages a and b to the messages c and d, or the link
+// must pass a and b again.
+func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name string
+		// prepare runs while the queue is empty. Its result runs after a and b have passed.
+		prepare     func(*onceRig) func()
+		queue, want string
+	}{
+		{"the queue is declared again", func(r *onceRig) func() {
+			return func() {
+				client := bt.NewClient(r.t, r.source)
+				bt.ValueOf[int](r.t)(client.QueueDelete("in", false, false, false))
+				client.Declare("in", nil)
+			}
+		}, "out", "a b c d"},
+		{"an older copy of the data directory starts", func(r *onceRig) func() {
+			older := bt.CrashCopy(r.t, r.data)
+			return func() { r.restartSource(older) }
+		}, "out", "a b c d"},
+		{"a backup is restored", func(r *onceRig) func() {
+			saved := bt.BackupOf(r.t, r.source, "")
+			return func() {
+				r.restartSource(r.t.TempDir())
+				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
+			}
+		}, "out", "a b c d"},
+		{"the link gets another queue of the same group", func(r *onceRig) func() {
+			return func() {
+				bt.NewClient(r.t, r.destination).Declare("other", nil)
+				if bt.GroupOf(r.t, r.destination, "other") != bt.GroupOf(r.t, r.destination, "out") {
+					r.relocate(r.destination, "other")
+				}
+				r.shovelTo("queue", "other")
+			}
+		}, "other", "a b c d"},
+		{"the source's queue changes its group", func(r *onceRig) func() {
+			return func() { r.relocate(r.source, "in") }
+		}, "out", "a b a b c d"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			r := newOnceRig(t, "always")
+			bt.NewClient(t, r.source).Declare("in", nil)
+			meanwhile := c.prepare(r)
+			r.passWithoutAcks(bt.Texts("a b")...)
+			meanwhile()
+			r.finish("c d")
+			bt.NewClient(t, r.destination).ExpectQueue(c.queue, c.want)
+		})
+	}
+}
+
+// One group has stored the message, and the other group's queue has refused it. That queue then joins
+// the first group, which knows the message.
+func TestAQueueThatMissedAMessageGetsItInAnotherGroup(t *testing.T) {
+	t.Parallel()
+	r := newOnceRig(t, "always")
+	out := bt.NewClient(t, r.destination)
+	out.Declare("out", nil)
+	out.Declare("full", amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+	if bt.GroupOf(t, r.destination, "full") == bt.GroupOf(t, r.destination, "out") {
+		r.relocate(r.destination, "full")
+	}
+	out.Bind("out", "", "amq.fanout")
+	out.Bind("full", "", "amq.fanout")
+	out.PublishConfirmed("full", bt.Texts("filler")...)
+	in := bt.NewClient(t, r.source)
+	in.Declare("in", nil)
+	in.PublishConfirmed("in", bt.Texts("a")...)
+	r.shovelTo("exchange", "amq.fanout")
+	bt.Eventually(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
+	r.relocate(r.destination, "full")
+	bt.Eventually(t, "the filler to reach the new group", func() bool { return out.Take("full", 1) == "filler" })
+	bt.AwaitEmpty(t, r.source, "in")
+	out.ExpectQueue("full", "a")
+}
+
+// Two users of the source may use one producer name, and any user may set the identity header.
+func TestAMessagesOwnHeadersCauseNoLoss(t *testing.T) {
+	t.Parallel()
+	for _, fsync := range []string{"always", "never"} {
+		t.Run("fsync "+fsync, func(t *testing.T) {
+			t.Parallel()
+			r := newOnceRig(t, fsync)
+			bt.AddUser(t, r.source, ".*", ".*", ".*")
+			bt.NewClient(t, r.source).Declare("in", nil)
+			for _, user := range []string{"guest", "u"} {
+				connection := bt.ValueOf[*amqp091.Connection](t)(amqp091.Dial("amqp://" + user + ":" + user + "@" + r.address))
+				defer connection.Close()
+				bt.Client{Channel: bt.OpenChannel(t, connection), T: t}.PublishConfirmed("in", amqp091.Publishing{Body: []byte(user), Headers: amqp091.Table{
+					"x-producer": "same", "x-producer-sequence": 1, entry.IdentityKey: entry.Identity{Message: 1}.Append(nil),
+				}})
+			}
+			r.shovelTo("queue", "out")
+			r.finish("plain")
+			if got, want := r.awaitRunning().ExactlyOnce, fsync == "always"; got != want {
+				t.Errorf("exactly_once is %v, want %v", got, want)
+			}
+			out := bt.NewClient(t, r.destination)
+			for _, want := range []string{"guest", "u", "plain"} {
+				if d, _, err := out.Get("out", true); err != nil || string(d.Body) != want {
+					t.Fatalf(bt.BrokenPromise+"got %q (error: %v), want %q", d.Body, err, want)
+				} else if d.Headers != nil {
+					t.Errorf("%q has the headers %v, want none", want, d.Headers)
+				}
+			}
+		})
+	}
+}
+
+// The brokers read a message from the leader's memory, from a mirror's copy, and without a copy.
+func TestEveryBrokerTellsTheSameIdentity(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Copies, c.Fsync = 2, "always" })
+	bt.NewClient(t, c.Brokers["b1"]).Declare("q", nil)
+	for _, name := range c.Names {
+		bt.AwaitFormed(t, c.Brokers[name])
+		bt.NewClient(t, c.Brokers[name]).PublishConfirmed("q", bt.Texts("small "+strings.Repeat("large", 20_000))...)
+	}
+	var first []string
+	for _, name := range c.Names {
+		client := bt.NewClient(t, c.Brokers[name])
+		deliveries, err := client.Consume("q", "", false, false, false, false, amqp091.Table{entry.IdentityKey: true})
+		bt.Must(t, err)
+		var identities []string
+		for range 2 * len(c.Names) {
+			identity, _ := bt.Next(t, deliveries).Headers[entry.IdentityKey].([]byte)
+			if len(identity) != entry.IdentitySize || slices.Contains(identities, string(identity)) {
+				t.Fatalf("%s sent the identity %x, want a new one of %d bytes", name, identity, entry.IdentitySize)
+			}
+			identities = append(identities, string(identity))
+		}
+		if first == nil {
+			first = identities
+		} else if !slices.Equal(identities, first) {
+			t.Errorf("%s sent the identities %x, want %x", name, identities, first)
+		}
+		bt.Must(t, client.Close())
+	}
+}
