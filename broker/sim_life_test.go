@@ -99,6 +99,9 @@ func (p *simProcess) beside() {
 	b.life.Run(b.deadLetters.Run)
 	b.life.Run(b.relocator.Run)
 	b.life.Spawn(b.member.Follow)
+	if p.s.shovels != nil {
+		b.links = p.s.shovels.startEngine(p)
+	}
 	b.life.Spawn(func() { b.member.WatchRemoval(p.askOthers) })
 	b.life.Spawn(func() {
 		if b.awaitReady(b.life.Context()) != nil {

@@ -68,6 +68,7 @@ var (
 //	sim_group_test.go     the model's groups
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
 //	sim_part_test.go      a run in which a broker is removed while it is cut off
+//	sim_shovel_test.go    runs without clients, in which the brokers assign and run shovels
 //	sim_run_test.go       the tests
 type simulation struct {
 	t      testing.TB
@@ -86,6 +87,7 @@ type simulation struct {
 	model        *simModel
 	queues       []entry.QueueID
 	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
+	shovels      *simShovels                     // nil in runs without shovels
 	processor    simProcessor
 	posted       simPosts
 	// calm is true once no more faults are injected. ending is true once clients

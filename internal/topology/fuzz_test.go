@@ -27,6 +27,9 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendPutParameter(AppendPutParameter(b, Parameter{Name: "g", Value: "1"}), Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}"})
 	b = AppendNoteDefinitions(AppendPutUser(b, User{Name: "m", PasswordHash: MD5.hash([]byte("salt"), "p"), Hashing: MD5}), "hash")
 	b = AppendRaiseSessionEpoch(b, "u", 1)
+	b = AppendPutOwnedParameter(b, Parameter{"v", "shovel", "owned", "{}", "u"}, LinkLevel)
+	b = AppendAdoptParameter(b, Parameter{"v", "shovel", "s", "{}", "m"})
+	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 0, "b", true), "b", true)
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
 	return AppendPutMembers(AppendRaiseFormatLevel(b, 1), sampleMembers(7))
 }
@@ -39,6 +42,8 @@ func sampleEnd(t testing.TB) []byte {
 	b = AppendDeleteVolatile(b, "b", 10)
 	b = AppendDeleteOwned(b, "c")
 	b = AppendDeleteTransient(b)
+	b = AppendDeleteRevision(b, Parameter{Vhost: "v", Component: "shovel", Name: "s"}, 1)
+	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 1, "", false), "b", false)
 	b = AppendPutParameter(AppendDeleteLimit(b, LimitOf{Name: "v"}, MaxQueues), Parameter{Name: "g"})
 	b = AppendDeleteTopicPermission(b, "u", "v", "", true)
 	b = AppendDeletePermission(AppendDeletePolicy(b, "v", "p", false), "u", "v")

@@ -111,16 +111,24 @@ func (e *Engine) run(ctx context.Context) {
 		if e.round(ctx) {
 			next = time.After(roundInterval)
 		}
-		if base.Sleep(ctx, roundPause) != nil {
-			return
-		}
 		select {
 		case <-next:
 		case <-e.wake:
 		case <-e.host.Replica.LinksChanged():
 		case <-ctx.Done():
+		}
+		if base.Sleep(ctx, roundPause) != nil {
 			return
 		}
+		discardSignal(e.wake) // The coming round covers all signals so far.
+		discardSignal(e.host.Replica.LinksChanged())
+	}
+}
+
+func discardSignal(c <-chan struct{}) {
+	select {
+	case <-c:
+	default:
 	}
 }
 

@@ -1,0 +1,89 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// simShovels gives each broker a real engine. The shovels pass no messages: they only record where
+// they run.
+type simShovels struct {
+	s       *simulation
+	running map[string]*simProcess // by the shovel's name
+	starts  int
+}
+
+func (v *simShovels) startEngine(p *simProcess) *links.Engine {
+	b := p.broker
+	plan := func(s *topology.State) (specs []links.Spec) {
+		for _, stored := range s.Parameters() {
+			specs = append(specs, links.Spec{
+				ID: topology.LinkID{Vhost: stored.Vhost, Kind: topology.ShovelLink, Name: stored.Name}, Owner: stored.Owner, ReconnectDelay: time.Second,
+				Run: func(ctx context.Context, _ *links.Attempt) error { return v.run(ctx, p, stored.Name) },
+			})
+		}
+		return specs
+	}
+	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Logger: b.logger},
+		links.Host{Replica: b.metadata, Serves: func() bool { return p.ready }, Plan: plan})
+}
+
+// run fails the simulation if another broker runs the shovel, even for an instant.
+func (v *simShovels) run(ctx context.Context, p *simProcess, name string) error {
+	v.s.posted.post("shovel "+name, func() {
+		v.s.tell("%s starts shovel %s", p.of.name, name)
+		if other := v.running[name]; other != nil {
+			v.s.fatalf("%s starts shovel %s while %s runs it, want one broker at a time", p.of.name, name, other.of.name)
+		}
+		v.running[name] = p
+		v.starts++
+	})
+	<-ctx.Done()
+	v.s.posted.post("shovel "+name, func() {
+		v.s.tell("%s stops shovel %s", p.of.name, name)
+		delete(v.running, name)
+	})
+	return ctx.Err()
+}
+
+// put stores a shovel through the given broker, or deletes it if the value is "". It does not wait.
+func (v *simShovels) put(by *simProcess, name, value string) {
+	p := topology.Parameter{Vhost: "/", Component: topology.ShovelComponent, Name: name, Value: value, Owner: topology.Guest}
+	go func() {
+		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 2*time.Second)
+		defer cancel()
+		_, _ = by.broker.metadata.Change(ctx, topology.AppendPutOwnedParameter(nil, p, topology.LinkLevel))
+	}()
+}
+
+// on returns how many shovels a broker runs.
+func (v *simShovels) on(b *simBroker) (n int) {
+	for _, p := range v.running {
+		if p.of == b {
+			n++
+		}
+	}
+	return n
+}
+
+// spreadOver returns "" if exactly the stored shovels run, spread evenly over the given brokers.
+func (v *simShovels) spreadOver(brokers []*simBroker) string {
+	var stored []topology.Parameter
+	brokers[0].process.broker.metadata.View(func(s *topology.State) { stored = s.Parameters() })
+	for _, p := range stored {
+		if at := v.running[p.Name]; at == nil || !slices.Contains(brokers, at.of) {
+			return "none of the expected brokers runs shovel " + p.Name
+		}
+	}
+	for _, b := range brokers {
+		if share := len(stored) / len(brokers); v.on(b) < share || v.on(b) > share+1 || len(v.running) != len(stored) {
+			return fmt.Sprintf("%s runs %d of %d running shovels, and %d are stored", b.name, v.on(b), len(v.running), len(stored))
+		}
+	}
+	return ""
+}
