@@ -23,6 +23,7 @@ func planShovels(s *topology.State) (specs []Spec) {
 			ID:    topology.LinkID{Vhost: p.Vhost, Kind: httpapi.LinkShovel, Name: p.Name},
 			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
 			Describe: httpapi.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
+			Finite:   parsed.deleteAfter != deleteNever,
 			Run:      run.attempt,
 		})
 	}
