@@ -35,7 +35,8 @@ type socket struct {
 	out struct {
 		sync.Mutex
 		*bufio.Writer
-		corked bool
+		corked        bool
+		sortsBindings bool // see sortBindings
 	}
 }
 
@@ -88,6 +89,9 @@ func (s *socket) release(size int) {
 func (s *socket) Write(p []byte) (int, error) {
 	s.out.Lock()
 	defer s.out.Unlock()
+	if s.out.sortsBindings {
+		p = withSortedArguments(p)
+	}
 	n, err := s.out.Write(p)
 	if err == nil && !s.out.corked {
 		err = s.out.Flush()

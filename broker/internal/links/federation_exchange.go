@@ -40,6 +40,7 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *Attempt, intern
 	}
 	defer from.Close()
 	defer to.Close()
+	from.socket.sortBindings()
 	b := &binder{link: l, attempt: a, end: from, kind: internalKind, queue: l.upstreamQueue(from.Vhost)}
 	if err := l.declareUpstreamQueue(a, from, b.queue); err != nil {
 		return atSource(from.Explain(err))

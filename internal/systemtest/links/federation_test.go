@@ -12,7 +12,8 @@ import (
 // name, so it also matches the objects that other links declare here.
 func (s *site) federate(applyTo string, upstream *site, maxHops int) {
 	s.t.Helper()
-	s.putParameter("federation-upstream", "up", `{"uri":%q,"max-hops":%d,"reconnect-delay":1}`, upstream.uri(), maxHops)
+	// RabbitMQ 3.10 restarts the links of all vhosts that have an upstream of this name, and drops their messages.
+	s.putParameter("federation-upstream", "from-"+upstream.vhost, `{"uri":%q,"max-hops":%d,"reconnect-delay":1}`, upstream.uri(), maxHops)
 	s.request("PUT", "policies/VHOST/federate", fmt.Sprintf(`{"pattern":"^(?!amq[.])","apply-to":%q,"definition":{"federation-upstream-set":"all"}}`, applyTo))
 }
 

@@ -53,7 +53,7 @@ func (s *sharedBroker) start(t *testing.T, program launch.Program, config launch
 	must(t, s.err)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the output of %s ends with:\n%s", program.Name(), s.running.Tail(3000))
+			t.Logf("the output of %s ends with:\n%s", program.Name(), s.running.Tail(2000))
 		}
 	})
 	return s.running
