@@ -19,9 +19,6 @@ const (
 	formatInterval = 10 * time.Millisecond
 	// laterInterval is the retry interval for definitions that could not be applied yet.
 	laterInterval = 5 * time.Second
-	// linksPending follows the stored hash of a file whose links were stored without an owner, because
-	// the cluster's format level was too low.
-	linksPending = "+links"
 )
 
 // ErrFile is returned when a definitions file can't be read or applied.
@@ -38,74 +35,43 @@ type StartupConfig struct {
 }
 
 // Load applies a file, unless the cluster has already applied it. If some broker runs a release that
-// is too old for the file, Load returns and the file is applied later. If only the file's links need a
-// newer release, the rest is applied at once, and the links start later.
+// is too old for the file, Load returns and the file is applied later.
 func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig) error {
 	level := uint64(1)
 	for _, p := range f.File.Policies {
 		level = max(level, p.Is.FormatLevel())
 	}
-	wanted := level
-	if f.File.hasLinks() {
-		wanted = max(level, topology.LinkLevel)
-	}
 	life.SetNotReady("definitions are being applied")
-	for waited := time.Duration(0); s.Metadata.FormatLevel() < wanted && waited < formatTimeout; waited += formatInterval {
+	for waited := time.Duration(0); s.Metadata.FormatLevel() < level; waited += formatInterval {
+		if waited >= formatTimeout {
+			s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
+			life.Spawn(func() { s.applyLater(life, level, f) })
+			return nil
+		}
 		if err := base.Sleep(ctx, formatInterval); err != nil {
 			return err
 		}
 	}
-	reached := s.Metadata.FormatLevel()
-	if reached < level {
-		s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
-		life.Spawn(func() {
-			if s.applyLater(life, level, f) && level < wanted {
-				s.startLinksLater(life, f)
-			}
-		})
-		return nil
-	}
-	if err := s.apply(ctx, f); err != nil {
-		return err
-	}
-	if reached < wanted {
-		life.Spawn(func() { s.startLinksLater(life, f) })
-	}
-	return nil
-}
-
-// startLinksLater gives the links of an applied file their owner, once all brokers support links.
-func (s *Store) startLinksLater(life *lifecycle.State, f StartupConfig) {
-	f.NewUser, f.Then = "", nil
-	s.applyLater(life, topology.LinkLevel, f)
+	return s.apply(ctx, f)
 }
 
 // apply applies a file. If the file has the same hash as the last applied file, only the transient
-// objects are applied, because a restart removes those objects. So are links that still lack their owner.
+// objects are applied, because a restart removes those objects.
 func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
 	}
-	if s.Metadata.FormatLevel() < topology.LinkLevel && d.hasLinks() {
-		o.Hash += linksPending
-	}
 	s.Metadata.View(func(t *topology.State) {
-		applied := t.Definitions()
 		// If another broker has just applied the file, creating the first user may have undone a part of it.
-		if applied != f.Hash && applied != f.Hash+linksPending || f.NewUser != "" {
+		if t.Definitions() != o.Hash || f.NewUser != "" {
 			return
 		}
-		exists := func(vhost string) bool {
+		o.Hash = ""
+		d = d.Transient(func(vhost string) bool {
 			_, there := t.Vhost(vhost)
 			return there
-		}
-		d = d.Transient(exists)
-		if applied != f.Hash && o.Hash == f.Hash {
-			d.Parameters = f.File.linkParameters(exists)
-		} else {
-			o.Hash = ""
-		}
+		})
 	})
 	done, err := s.Import(ctx, d, o)
 	if errors.Is(err, httpapi.ErrInvalid) || errors.Is(err, httpapi.ErrRefused) {
@@ -120,9 +86,8 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	return err
 }
 
-// applyLater applies definitions once all brokers support the given format level. It reports whether
-// it has applied them.
-func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig) bool {
+// applyLater applies definitions once all brokers support the given format level.
+func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig) {
 	for base.Sleep(life.Context(), laterInterval) == nil {
 		if s.Metadata.FormatLevel() < level {
 			continue
@@ -131,12 +96,11 @@ func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig)
 		err := s.apply(ctx, f)
 		cancel()
 		if err == nil {
-			return true
+			return
 		}
 		s.Logger.Error("definitions were not applied", "err", err)
 		if errors.Is(err, ErrFile) {
-			break
+			return
 		}
 	}
-	return false
 }

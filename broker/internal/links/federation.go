@@ -147,7 +147,7 @@ func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 // check the link would fail only later, at the first message with a user id.
 func (l *federationLink) checkTrust(a *Attempt) (err error) {
 	a.Config.Metadata.View(func(s *topology.State) {
-		if u := s.User(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
+		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
 			err = fmt.Errorf("trust-user-id needs an owner with the tag impersonator. Run: mirrormq rabbitmqctl set_user_tags %s",
 				strings.Join(slices.Concat([]string{a.Owner}, u.Tags, []string{"impersonator"}), " "))
 		}
