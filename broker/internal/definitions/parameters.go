@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
@@ -76,14 +77,6 @@ func sameJSON(a, b string) bool {
 	return ok && reflect.DeepEqual(first, second)
 }
 
-// linkParameters returns the parameters that define links, in the selected vhosts.
-func (d *File) linkParameters(vhosts func(name string) bool) (list []Defined[topology.Parameter]) {
-	for _, one := range d.Parameters {
-		if links.IsComponent(one.Is.Component) && vhosts(one.Is.Vhost) {
-			list = append(list, one)
-		}
-	}
-	return list
+func (d *File) hasLinks() bool {
+	return slices.ContainsFunc(d.Parameters, func(one Defined[topology.Parameter]) bool { return links.IsComponent(one.Is.Component) })
 }
-
-func (d *File) hasLinks() bool { return d.linkParameters(func(string) bool { return true }) != nil }

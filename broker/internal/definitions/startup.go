@@ -41,16 +41,20 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 	for _, p := range f.File.Policies {
 		level = max(level, p.Is.FormatLevel())
 	}
+	wanted := level // Links don't hold the file back: below their level they are stored, but stay stopped.
+	if f.File.hasLinks() {
+		wanted = max(level, topology.LinkLevel)
+	}
 	life.SetNotReady("definitions are being applied")
-	for waited := time.Duration(0); s.Metadata.FormatLevel() < level; waited += formatInterval {
-		if waited >= formatTimeout {
-			s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
-			life.Spawn(func() { s.applyLater(life, level, f) })
-			return nil
-		}
+	for waited := time.Duration(0); s.Metadata.FormatLevel() < wanted && waited < formatTimeout; waited += formatInterval {
 		if err := base.Sleep(ctx, formatInterval); err != nil {
 			return err
 		}
+	}
+	if s.Metadata.FormatLevel() < level {
+		s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
+		life.Spawn(func() { s.applyLater(life, level, f) })
+		return nil
 	}
 	return s.apply(ctx, f)
 }
