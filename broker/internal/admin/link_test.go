@@ -1,0 +1,109 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+func plannedShovel(name, broker string) httpapi.Link {
+	return httpapi.Link{
+		Vhost: "/", Kind: httpapi.LinkShovel, Name: name, Node: broker, Owner: "guest", State: httpapi.LinkStarting,
+		Source: httpapi.LinkEnd{URI: "amqp://", Protocol: "amqp091", Queue: "from"}, Destination: httpapi.LinkEnd{URI: "amqp://", Exchange: "to"},
+	}
+}
+
+func inState(l httpapi.Link, state, reason string) httpapi.Link {
+	l.State, l.Reason, l.Since = state, reason, time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)
+	return l
+}
+
+func TestEachLinkShowsTheStatusFromItsOwnBroker(t *testing.T) {
+	s, fakes := brokersOf()
+	here, there, silent, moved := plannedShovel("a", "b1"), plannedShovel("b", "b2"), plannedShovel("c", "b3"), plannedShovel("d", "b2")
+	old := inState(plannedShovel("e", ""), httpapi.LinkStopped, "no owner")
+	fakes[0].planned = []httpapi.Link{old, plannedShovel("f", "gone"), here, there, silent, moved}
+	fakes[0].running = []httpapi.Link{inState(here, httpapi.LinkRunning, ""), inState(plannedShovel("d", "b1"), httpapi.LinkRunning, "")}
+	fakes[1].running = []httpapi.Link{inState(there, httpapi.LinkTerminated, "login refused")}
+	fakes[0].others["b3"] = nil
+	var got []string
+	for _, l := range get[[]httpapi.Link](t, s, "/api/links") {
+		got = append(got, l.Name+" "+l.State)
+	}
+	if want := []string{"a running", "b terminated", "c unknown", "d starting", "e stopped", "f unknown"}; !slices.Equal(got, want) {
+		t.Errorf("the links are %q, want %q", got, want)
+	}
+	play(t, s, "guest", []exchange{
+		{"GET", "shovels/vhost/%2f/a", "", 200, `{"node":"b1","timestamp":"2001-02-03 04:05:06","vhost":"/","name":"a","type":"dynamic","state":"running",` +
+			`"src_uri":"amqp://","src_protocol":"amqp091","src_queue":"from","dest_uri":"amqp://","dest_exchange":"to","forwarded":0}`},
+		{"GET", "shovels/vhost/%2f/b", "", 200, `"state":"terminated","reason":"login refused"}`},
+		{"GET", "shovels/%2f", "", 200, `"name":"c","type":"dynamic","state":"terminated","reason":"its broker b3 does not answer"`},
+		{"GET", "shovels/vhost/%2f/none", "", 404, nothing},
+		{"GET", "links/none", "", 404, nothing},
+		{"GET", "federation-links", "", 200, "[]"},
+		{"GET", "health/checks/links", "", 503, "login refused"},
+		{"GET", "health/checks/ready-to-serve-clients", "", 200, "ok"},
+	})
+	fakes[0].planned = []httpapi.Link{here, moved}
+	play(t, s, "guest", []exchange{{"GET", "health/checks/links/%2f", "", 200, "ok"}})
+}
+
+func TestLinkRoutesCheckUserRights(t *testing.T) {
+	f := newFake()
+	f.vhosts = append(f.vhosts, topology.Vhost{Name: "other"})
+	for _, tag := range []string{"management", "monitoring", "policymaker"} {
+		f.users = append(f.users, topology.User{Name: tag, Tags: []string{tag}})
+		f.permissions = append(f.permissions, topology.Permission{User: tag, Vhost: "/"})
+	}
+	federated := httpapi.Link{Vhost: "/", Kind: httpapi.LinkExchange, Name: "x", Upstream: "north", Node: f.node.Name, Owner: "guest"}
+	elsewhere := plannedShovel("secret", "")
+	elsewhere.Vhost = "other"
+	f.planned = []httpapi.Link{plannedShovel("s", ""), federated, elsewhere}
+	f.running = []httpapi.Link{inState(federated, httpapi.LinkTerminated, "no such exchange")}
+	s, restart := newServer(f), "federation-links/vhost/%2f/"+federationID(&federated)+"/any/restart"
+	play(t, s, "management", []exchange{
+		{"GET", "links?columns=name", "", 200, "[]"},
+		{"GET", "federation-links/%2f?columns=type", "", 200, "[]"},
+		{"GET", "health/checks/links", "", 401, "Not monitor user"},
+		{"POST", "links/%2f/shovel/s/restart", "", 401, "Not policymaker user"},
+	})
+	play(t, s, "monitoring", []exchange{
+		{"GET", "links?columns=name", "", 200, `[{"name":"x"},{"name":"s"}]`},
+		{"GET", "links/other", "", 401, "access virtual host"},
+		{"GET", "federation-links/state/down", "", 200, `"status":"error","error":"no such exchange"`},
+		{"DELETE", "shovels/vhost/%2f/s/restart", "", 401, "Not policymaker user"},
+		{"DELETE", restart, "", 401, "Not policymaker user"},
+	})
+	play(t, s, "policymaker", []exchange{
+		{"DELETE", "shovels/vhost/%2f/s/restart", "", 204, ""},
+		{"DELETE", restart, "", 204, ""},
+		{"POST", "links/%2f/exchange/x/restart?upstream=south", "", 404, nothing},
+		{"POST", "links/%2f/exchange/x/restart?upstream=north", "", 204, ""},
+		{"POST", "links/other/shovel/secret/restart", "", 401, "access virtual host"},
+		{"PUT", "parameters/move/%2f/m", `{"value":{}}`, 400, "moves may not be set"},
+	})
+	if want := []string{"s by policymaker", "x by policymaker", "x by policymaker"}; !slices.Equal(f.restarted, want) {
+		t.Errorf("the restarts are %q, want %q", f.restarted, want)
+	}
+}
+
+func TestMetricsShowLinks(t *testing.T) {
+	f := newFake()
+	up := inState(plannedShovel("up", "b1"), httpapi.LinkRunning, "")
+	up.Passed = 7
+	f.running = []httpapi.Link{up, inState(plannedShovel("down", "b1"), httpapi.LinkTerminated, "refused")}
+	got := body(serve(newServer(f), request("GET", "/metrics")))
+	for _, want := range []string{
+		"mirrormq_links 2", "mirrormq_links_down 1",
+		`mirrormq_link_up{kind="shovel",name="up",upstream="",vhost="/"} 1`, `mirrormq_link_up{kind="shovel",name="down",upstream="",vhost="/"} 0`,
+		`mirrormq_link_messages_total{kind="shovel",name="up",upstream="",vhost="/"} 7`,
+	} {
+		if !strings.Contains(got, want+"\n") {
+			t.Errorf("the metrics lack the line %s, want it", want)
+		}
+	}
+}
