@@ -11,7 +11,7 @@ import (
 )
 
 // builtIn lists the plugins that need no note, without the prefix rabbitmq_.
-var builtIn = []string{"management", "management_agent", "web_dispatch", "prometheus"}
+var builtIn = []string{"management", "management_agent", "web_dispatch", "prometheus", "shovel", "shovel_management", "federation", "federation_management"}
 
 // BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.
 func BuiltInPlugins() (names []string) {

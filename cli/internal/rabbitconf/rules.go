@@ -201,5 +201,7 @@ var rules = []rule{
 	{key: "proxy_protocol", why: "the broker sees only the proxy's address, so guest can log in through a proxy on the same machine", risky: unless("false")},
 	{key: "amqp1_0.*", why: noPlugin}, {key: "aws.*", why: noPlugin},
 	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
-	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin}, {key: "shovel.*", why: noPlugin}, {key: "federation.*", why: noPlugin},
+	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin},
+	{key: "shovel.*", why: "there are no static shovels: define each shovel as a parameter, for example in the definitions", notable: true},
+	{key: "federation.*", why: "each upstream has its settings in its parameter"},
 }

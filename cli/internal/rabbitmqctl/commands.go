@@ -42,7 +42,7 @@ func commandsOf(tool string) []command {
 		return slices.Concat(
 			nodeCommands, clusterCommands, statusCommands, checkCommands, quorumChecks, alarmCommands, listenerCommands, hostCommands,
 			queueCommands, clientCommands, userCommands, permissionCommands, vhostCommands, policyCommands, parameterCommands,
-			limitCommands, definitionCommands, featureCommands, evalCommands,
+			linkCommands, limitCommands, definitionCommands, featureCommands, evalCommands,
 		)
 	case "rabbitmq-queues":
 		return slices.Concat(replicaCommands, quorumChecks)

@@ -20,6 +20,8 @@ func dependenciesOf(name string) []string {
 	switch {
 	case pluginPorts[name] != nil:
 		return []string{"rabbitmq_management_agent", "rabbitmq_web_dispatch"}
+	case name == "rabbitmq_shovel_management", name == "rabbitmq_federation_management":
+		return withDependencies([]string{strings.TrimSuffix(name, "_management"), "rabbitmq_management"})
 	case strings.HasSuffix(name, "_management"), name == "rabbitmq_top", name == "rabbitmq_tracing":
 		return append([]string{"rabbitmq_management"}, dependenciesOf("rabbitmq_management")...)
 	}

@@ -66,9 +66,9 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
-	run(t, "rabbitmq-plugins enable rabbitmq_shovel").Want(t, exitUnavailable, "does not have rabbitmq_shovel")
-	run(t, "rabbitmq-plugins enable --offline rabbitmq_shovel").Want(t, exit.OK)
-	if r := run(t, "rabbitmq-plugins disable rabbitmq_shovel"); !strings.Contains(r.Stdout, "nothing to do") {
+	run(t, "rabbitmq-plugins enable rabbitmq_stomp").Want(t, exitUnavailable, "does not have rabbitmq_stomp")
+	run(t, "rabbitmq-plugins enable --offline rabbitmq_stomp").Want(t, exit.OK)
+	if r := run(t, "rabbitmq-plugins disable rabbitmq_stomp"); !strings.Contains(r.Stdout, "nothing to do") {
 		t.Errorf("disable printed %+v, want nothing to do for a plugin that never ran", r)
 	}
 	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {
@@ -77,4 +77,6 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	run(t, "rabbitmq-plugins -q list -E -m").WantOut(t, "rabbitmq_management\nrabbitmq_prometheus\n")
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_management").Want(t, exit.OK)
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_prometheus").Want(t, exitUnavailable) // Its port is not open yet.
+	run(t, "rabbitmq-plugins enable rabbitmq_shovel_management rabbitmq_federation").Want(t, exit.OK)
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_shovel rabbitmq_federation").Want(t, exit.OK)
 }

@@ -43,7 +43,6 @@ var replacements = []struct{ commands, instead string }{
 		"list_deprecated_features check_if_any_deprecated_features_are_used check_if_cluster_has_classic_queue_mirroring_policy",
 		"no feature is deprecated: leave this command out",
 	},
-	{"shovel_status restart_shovel delete_shovel federation_status restart_federation_link", "it runs no shovels or federation links; rabbitmqctl list_parameters shows the stored ones"},
 	{"directories", "its plugins are built in: run rabbitmq-plugins list"},
 }
 
