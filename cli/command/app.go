@@ -82,7 +82,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			messages.PublishCommand(), messages.ConsumeCommand(), messages.GetCommand(),
 			queueCommand(), exchangeCommand(), manage.BindingCommand(), messages.BindCommand(), messages.UnbindCommand(), messages.PurgeCommand(),
 			manage.ConnectionCommand(), manage.ChannelCommand(), manage.ConsumerCommand(),
-			manage.UserCommand(), manage.VhostCommand(),
+			manage.UserCommand(), manage.VhostCommand(), manage.ShovelCommand(),
 			manage.StatusCommand(), manage.QueuesCommand(), manage.LeaderCommand(), manage.TransferCommand(), manage.ReplaceCommand(),
 			manage.DrainCommand(), manage.RemoveCommand(), manage.SetCommand(), manage.MoveCommand(), serve.RecoverCommand(), manage.RetryCommand(),
 			manage.BackupCommand(), manage.RestoreCommand(), manage.DefinitionsCommand(), serve.TranslateCommand(),

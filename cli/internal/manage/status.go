@@ -57,6 +57,8 @@ type statusAnswer struct {
 	Overview json.RawMessage `json:"overview"`
 	Nodes    json.RawMessage `json:"nodes"`
 	Cluster  json.RawMessage `json:"cluster,omitempty"` // empty for RabbitMQ
+	// LinksDown lists the shovels, federation links and moves that are down.
+	LinksDown []httpapi.Link `json:"links_down,omitempty"`
 }
 
 // statusView is a broker's view of itself and its cluster.
@@ -89,6 +91,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 			return nil, err
 		}
 	}
+	v.raw.LinksDown = fetchDownLinks(ctx, a)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new copy.
 		if whole := new(httpapi.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
@@ -126,6 +129,11 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 		err = ui.PrintJSON(w, v.raw)
 	} else if err = printStatus(w, &v.overview, v.uncounted(), v.nodes, v.cluster == nil); err == nil && v.cluster != nil {
 		err = printCluster(w, v.cluster, v.nodes, time.Now(), c.Int("promotions"))
+	}
+	if err == nil && !c.Bool("json") {
+		p := &ui.Lines{W: w}
+		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
+		err = p.Err
 	}
 	if err != nil {
 		return err

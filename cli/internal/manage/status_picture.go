@@ -17,6 +17,9 @@ import (
 // maxWatchedQueues is how many queues are fetched. The queues with the most messages come first.
 const maxWatchedQueues = 100
 
+// maxWatchedLinks is how many links that are down get a line of the picture.
+const maxWatchedLinks = 3
+
 // watchedStatus holds the data that status --watch shows.
 type watchedStatus struct {
 	*statusView
@@ -82,6 +85,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	}
 	if n := v.cluster.PromotionsUnclean; n > 0 {
 		alarm("%s unclean: confirmed messages may be lost", ui.Plural(n, "promotion"))
+	}
+	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
+		alarm("%s", line)
 	}
 	return out
 }
