@@ -9,7 +9,7 @@
 // its own State. The package amqpserver reads that State.
 //
 // policy.go describes how a policy changes a queue's arguments. home.go describes how a queue is
-// relocated to another group.
+// relocated to another group. link.go records which broker runs each shovel, federation link and move.
 //
 // # Concurrency
 //

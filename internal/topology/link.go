@@ -64,8 +64,8 @@ type links struct {
 }
 
 // LinksVersion returns a number that rises when the definition of a link may have changed. These
-// changes count: parameters, vhosts, users, permissions, the format level, and the results of
-// Federated with their policies. Other queues and exchanges don't count, and neither do bindings.
+// changes count: parameters, vhosts, users, permissions, members, the format level, and the results
+// of Federated with their policies. Other queues and exchanges don't count, and neither do bindings.
 func (s *State) LinksVersion() uint64 { return s.links.definitions + s.access }
 
 // AssignmentsVersion returns a number that rises when the result of Assignments or Withdrawn changes.

@@ -20,6 +20,7 @@ func (o putMembers) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: Invalid, Name: "members"}
 	}
 	s.members = o.members
+	s.links.definitions++ // Federation links carry the name and the id of their cluster.
 	return OpResult{}
 }
 
