@@ -237,7 +237,7 @@ func (b *Broker) ask(ctx context.Context, method, path string, body io.Reader, i
 		return err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
+	if response.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s %s of %s: %s", method, path, b.Name, response.Status)
 	}
 	if into == nil {

@@ -8,7 +8,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/http"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,6 +38,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
 	before := r.formatLevel(b[0])
 	r.publishOnce(b[0])
+	r.putShovel(b[0], "old")
 	r.upgrade(b[0], today)
 	r.changeQueues()
 	r.upgrade(b[0], old) // A rollback is still possible.
@@ -43,6 +46,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.upgrade(one, today)
 	}
 	r.changeQueues()
+	r.putShovel(b[0], "mixed") // An owner in this op would stop the broker that runs the old release.
 	for _, leader := range b {
 		r.lead(leader)
 		r.changeQueues()
@@ -54,6 +58,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.upgrade(b[2], today)
 	r.until("the brokers write newer formats", func() bool { return r.formatLevel(b[0]) > before })
 	r.changeQueues()
+	r.startShovels(b[1], "mixed", "old")
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
@@ -64,6 +69,29 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.play(Killed, r.leader(), time.Second)
 	r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
 	r.judge()
+}
+
+// putShovel stores a shovel between two queues of the cluster.
+func (r *run) putShovel(b *Broker, name string) {
+	r.t.Helper()
+	value := fmt.Sprintf(`{"value":{"src-uri":"amqp://","src-queue":"%s.in","dest-uri":"amqp://","dest-queue":"%[1]s.out"}}`, name)
+	r.must(b.ask(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, strings.NewReader(value), nil))
+}
+
+// startShovels expects each of the named shovels to be stopped, and to run after an administrator's
+// restart. The names must be sorted.
+func (r *run) startShovels(b *Broker, names ...string) {
+	r.t.Helper()
+	for i, name := range names {
+		is := func(state, reason string) bool {
+			var links []httpapi.Link
+			err := b.get(r.ctx, "/api/links", func(body io.Reader) error { return json.NewDecoder(body).Decode(&links) })
+			return err == nil && len(links) == len(names) && links[i].State == state && strings.Contains(links[i].Reason, reason)
+		}
+		r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(httpapi.LinkStopped, "no owner") })
+		r.must(b.post(r.ctx, "/api/links/%2F/shovel/"+name+"/restart", nil))
+		r.until("shovel "+name+" runs", func() bool { return is(httpapi.LinkRunning, "") })
+	}
 }
 
 // refusedBy returns a function that starts an old release on a broker's data and expects it to refuse
