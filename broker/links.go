@@ -13,7 +13,7 @@ import (
 func (b *Broker) startLinks() *links.Engine {
 	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.management.Connect, Logger: b.logger}
 	serves := func() bool { return b.life.Ready() && b.management.Clients() != httpapi.ClientsStopped }
-	return links.Start(b.life.Context(), config, links.Host{Replica: b.metadata, Serves: serves, Plan: links.Plan})
+	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves})
 }
 
 // stopLinks stops this broker's links while their local connections still work. In an orderly stop of

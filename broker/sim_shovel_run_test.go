@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -31,7 +32,7 @@ func withShovels(t *testing.T, seed uint64, brokers int, play func(*simulation))
 		s.until(time.Minute, "the cluster has formed", s.settled)
 		s.playFor(2 * time.Second)
 		for i := range simShovelCount {
-			s.shovels.put(s.brokers[0].process, fmt.Sprint("s", i), "{}")
+			s.shovels.put(s.brokers[0].process, fmt.Sprint("s", i), simShovel)
 		}
 		s.playFor(time.Second)
 		s.awaitShovels(0, s.brokers)
@@ -58,7 +59,8 @@ func (s *simulation) awaitShovels(limit time.Duration, on []*simBroker) {
 // topologyLeader returns the topology's leader if leads is set, and another broker if not. It also
 // returns the rest of the brokers.
 func (s *simulation) topologyLeader(leads bool) (*simBroker, []*simBroker) {
-	i := slices.IndexFunc(s.brokers, func(b *simBroker) bool { return (b.process.broker.metadata.LeadingTerm() != 0) == leads })
+	leader, _ := s.brokers[0].process.broker.gateways.Get(entry.Topology).Known()
+	i := slices.IndexFunc(s.brokers, func(b *simBroker) bool { return (b.name == leader) == leads })
 	return s.brokers[i], slices.Delete(slices.Clone(s.brokers), i, i+1)
 }
 
@@ -136,7 +138,7 @@ func (s *simulation) troubleShovels() {
 	up := p != nil && !p.paused && !p.stopping
 	lasts := []time.Duration{s.between(0, 3*time.Second), s.between(8*time.Second, 11*time.Second), s.between(15*time.Second, 18*time.Second)}[s.random.IntN(3)]
 	if up && p.ready && s.chance(2) {
-		s.shovels.put(p, fmt.Sprint("s", s.random.IntN(simShovelCount)), []string{"", "{}", "{}"}[s.random.IntN(3)])
+		s.shovels.put(p, fmt.Sprint("s", s.random.IntN(simShovelCount)), []string{"", simShovel, simShovel}[s.random.IntN(3)])
 		s.playFor(s.between(0, 30*time.Millisecond))
 	}
 	switch kind := s.random.IntN(6); {

@@ -3,38 +3,38 @@ package broker
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// simShovels gives each broker a real engine. The shovels pass no messages: they only record where
-// they run.
+// simShovels gives each broker a real engine. The shovels pass no messages. A shovel counts as running
+// while it has a connection.
 type simShovels struct {
 	s       *simulation
 	running map[string]*simProcess // by the shovel's name
 	starts  int
 }
 
+// simShovel defines a shovel that waits for its first connection's handshake for longer than a run lasts.
+const simShovel = `{"src-uri":"amqp://","src-queue":"q","dest-uri":"amqp://?connection_timeout=3600000"}`
+
 func (v *simShovels) startEngine(p *simProcess) *links.Engine {
 	b := p.broker
-	plan := func(s *topology.State) (specs []links.Spec) {
-		for _, stored := range s.Parameters() {
-			specs = append(specs, links.Spec{
-				ID: topology.LinkID{Vhost: stored.Vhost, Kind: topology.ShovelLink, Name: stored.Name}, Owner: stored.Owner, ReconnectDelay: time.Second,
-				Run: func(ctx context.Context, _ *links.Attempt) error { return v.run(ctx, p, stored.Name) },
-			})
-		}
-		return specs
+	connect := func(client net.Addr, _ string) (net.Conn, error) {
+		return v.connect(p, strings.TrimPrefix(client.String(), "Shovel ")), nil
 	}
-	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Logger: b.logger},
-		links.Host{Replica: b.metadata, Serves: func() bool { return p.ready }, Plan: plan})
+	return links.Start(b.life.Context(), links.Config{Name: p.of.name, Metadata: b.metadata, Connect: connect, Logger: b.logger},
+		links.HostConfig{Replica: b.metadata, Serves: func() bool { return p.ready }})
 }
 
-// run fails the simulation if another broker runs the shovel, even for an instant.
-func (v *simShovels) run(ctx context.Context, p *simProcess, name string) error {
+// connect fails the simulation if another broker runs the shovel, even for an instant.
+func (v *simShovels) connect(p *simProcess, name string) net.Conn {
 	v.s.posted.post("shovel "+name, func() {
 		v.s.tell("%s starts shovel %s", p.of.name, name)
 		if other := v.running[name]; other != nil {
@@ -43,12 +43,24 @@ func (v *simShovels) run(ctx context.Context, p *simProcess, name string) error 
 		v.running[name] = p
 		v.starts++
 	})
-	<-ctx.Done()
-	v.s.posted.post("shovel "+name, func() {
-		v.s.tell("%s stops shovel %s", p.of.name, name)
-		delete(v.running, name)
-	})
-	return ctx.Err()
+	conn, _ := net.Pipe()
+	return simShovelConn{conn, sync.OnceFunc(func() {
+		v.s.posted.post("shovel "+name, func() {
+			v.s.tell("%s stops shovel %s", p.of.name, name)
+			delete(v.running, name)
+		})
+	})}
+}
+
+// simShovelConn is a connection whose peer never answers.
+type simShovelConn struct {
+	net.Conn
+	closed func()
+}
+
+func (c simShovelConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 // put stores a shovel through the given broker, or deletes it if the value is "". It does not wait.

@@ -28,7 +28,7 @@ type wanted struct {
 	finite bool // see Spec.Finite
 }
 
-// change replaces a link's assignment. The fields are those of topology.AppendAssignLink.
+// change replaces a link's assignment. Its fields are the arguments of topology.AppendAssignLink.
 type change struct {
 	id       topology.LinkID
 	replaces uint64

@@ -25,7 +25,7 @@
 //
 // A broker runs links only while it holds a lease (lease.go). It acquires the lease with a commit,
 // which also brings its topology up to date. It renews the lease every 2 s by asking the leader, which
-// answers after raft's ReadIndex. The lease ends 9 s after the last successful request was sent.
+// answers after raft's ReadIndex. The lease ends 8 s after the last successful request was sent.
 //
 // The leader counts a broker as expired after 15 s without contact. A new leader also waits for the
 // leases that its predecessor may have renewed. A broker that returns later must acquire a new lease,

@@ -33,20 +33,18 @@ type Replica interface {
 	Unreachable() map[string]time.Time
 }
 
-// Host holds the engine's dependencies that links don't see.
-type Host struct {
+// HostConfig holds the engine's dependencies that links don't see.
+type HostConfig struct {
 	Replica Replica
 	// Serves reports whether this broker serves clients. Only such a broker runs links.
 	Serves func() bool
-	// Plan lists the links. Brokers pass the function Plan.
-	Plan func(*topology.State) []Spec
 }
 
 // Engine runs the links that are assigned to this broker. On the topology's leader it also assigns
 // the links of the whole cluster.
 type Engine struct {
 	config Config
-	host   Host
+	host   HostConfig
 	views  viewCache
 	wake   chan struct{} // signals that a link's goroutine has ended
 	cancel context.CancelFunc
@@ -71,9 +69,13 @@ type Engine struct {
 }
 
 // Start returns an engine that runs until ctx ends or Stop is called. The caller must call Stop.
-func Start(ctx context.Context, config Config, host Host) *Engine {
+func Start(ctx context.Context, config Config, host HostConfig) *Engine {
+	return start(ctx, config, host, Plan)
+}
+
+func start(ctx context.Context, config Config, host HostConfig, plan func(*topology.State) []Spec) *Engine {
 	e := &Engine{
-		config: config, host: host, views: viewCache{metadata: config.Metadata, plan: host.Plan},
+		config: config, host: host, views: viewCache{metadata: config.Metadata, plan: plan},
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		lease: lease{replica: host.Replica}, graceEnds: time.Now().Add(startGrace), released: make(map[topology.LinkID]uint64),
 	}

@@ -52,7 +52,7 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			return specs
 		}
 		serves := func() bool { r.polls.Add(1); return !r.stopped.Load() }
-		r.Engine = Start(t.Context(), Config{Name: "b1", Metadata: r, Logger: slog.New(slog.NewTextHandler(r, nil))}, Host{Replica: r, Serves: serves, Plan: plan})
+		r.Engine = start(t.Context(), Config{Name: "b1", Metadata: r, Logger: slog.New(slog.NewTextHandler(r, nil))}, HostConfig{Replica: r, Serves: serves}, plan)
 		defer r.Stop()
 		test(r)
 	})

@@ -13,7 +13,7 @@ const (
 	takeoverAfter = 15 * time.Second
 	// inheritedLease is how long a new leader takes no links from unreachable brokers. The previous
 	// leader may have renewed their leases until the election.
-	inheritedLease = leaseTime + 2*time.Second
+	inheritedLease = leaseTime + 3*time.Second
 	// rebalanceAfter is how long the brokers must keep their standings before running links move to
 	// even out the load. Without the delay, a broker that comes and goes would keep links moving.
 	rebalanceAfter = 10 * time.Second

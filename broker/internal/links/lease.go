@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// leaseTime is how long links keep running after the last contact with the topology's leader.
-	leaseTime = 9 * time.Second
+	// leaseTime is how long links keep running after the last contact with the topology's leader. A link
+	// then needs up to two closeTimeouts to close its connections.
+	leaseTime = 8 * time.Second
 	// renewEvery is the interval between two renewals of the lease.
 	renewEvery = 2 * time.Second
 )
