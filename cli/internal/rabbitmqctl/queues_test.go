@@ -60,6 +60,7 @@ func TestQueuesAndConnectionsAreManagedWithoutAUser(t *testing.T) {
 	if strings.Contains(r.Stdout, "secret") {
 		t.Errorf("set_parameter printed %q, want no password", r.Stdout)
 	}
+	run(t, `rabbitmqctl set_parameter shovel {"src-uri":"amqp://u:secret@127.0.0.1:1"}`).Want(t, exitUsage, "amqp://***@127.0.0.1:1")
 }
 
 func TestAUsersConnectionsAreClosedEverywhereOrTheCommandFails(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
@@ -194,7 +195,7 @@ func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout tim
 
 // refuse prints a usage error and returns its exit code.
 func refuse(w io.Writer, name string, c *command, args []string, err error) int {
-	fmt.Fprintf(w, "Error (argument validation): %v\nArguments given:\n\t%s\n", err, strings.Join(args, " "))
+	fmt.Fprintf(w, "Error (argument validation): %v\nArguments given:\n\t%s\n", err, redact.URIs(strings.Join(args, " ")))
 	if c != nil {
 		c.printUsage(w, name)
 	}
