@@ -47,6 +47,9 @@ func readExceptions(path string) (names []string, err error) {
 }
 
 func patternOf(names []string) string {
+	if len(names) == 0 {
+		return "^$" // An empty pattern would match every test.
+	}
 	var quoted []string
 	for _, name := range names {
 		quoted = append(quoted, regexp.QuoteMeta(name))

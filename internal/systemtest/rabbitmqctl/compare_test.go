@@ -173,6 +173,7 @@ func (s *side) call(t *testing.T, line string) result {
 var (
 	color     = regexp.MustCompile("\x1b\\[[0-9;]*m")
 	clusterID = regexp.MustCompile(`\w+-cluster-id-[\w-]+`)
+	timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`)
 	systemPID = regexp.MustCompile(`PID \d+`) // RabbitMQ runs in a child of the process that the test starts.
 	erlangPID = regexp.MustCompile(`<\$NODE\.\d+\.\d+\.\d+>`)
 )
@@ -184,7 +185,7 @@ func (s *side) normalize(text string, isList bool) string {
 	for pair := range slices.Chunk(s.values, 2) {
 		text = regexp.MustCompile(`(^|\b|\B/)`+regexp.QuoteMeta(strings.TrimPrefix(pair[1], "/"))+`\b`).ReplaceAllLiteralString(text, pair[0])
 	}
-	text = systemPID.ReplaceAllLiteralString(text, "PID $PID")
+	text = timestamp.ReplaceAllLiteralString(systemPID.ReplaceAllLiteralString(text, "PID $PID"), "<time>")
 	text = strings.TrimRight(erlangPID.ReplaceAllLiteralString(text, "<pid>"), "\n")
 	if !isList {
 		return text
