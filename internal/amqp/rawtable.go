@@ -36,6 +36,13 @@ func (t RawTable) Cut() (key []byte, f RawField, rest RawTable, ok bool) {
 	return key, RawField{kind, value}, after, ok
 }
 
+// CutField returns the first value of an array's content, and the rest. ok is false if b is empty or
+// the value is malformed.
+func CutField(b []byte) (f RawField, rest []byte, ok bool) {
+	kind, value, rest, ok := cutField(b)
+	return RawField{kind, value}, rest, ok
+}
+
 // Parse decodes the whole table. It returns the same errors as ParseTable.
 func (t RawTable) Parse() (Table, error) { return parseTable(t, 0) }
 

@@ -85,7 +85,7 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 	}
 	var err error
 	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
-		if end.Connection, err = amqp.Open(s, config); err != nil {
+		if end.Connection, err = amqp.Open(&headerWrapper{socket: s}, config); err != nil {
 			return end.explainHandshake(err)
 		}
 		end.Channel, err = end.Connection.Channel()

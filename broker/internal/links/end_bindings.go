@@ -6,20 +6,11 @@ import (
 	codec "github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// frameHead is the size of a frame's type, channel and length.
-const frameHead = 7
-
 // sortBindings makes the socket sort the arguments of exchange.bind and exchange.unbind.
 //
 // amqp091-go writes a table's fields in random order. RabbitMQ sorts only the outermost table of a
 // binding, so it would not find a binding with x-bound-from again, and could not remove it.
-//
-// REQUIRES: nobody publishes on the socket, because a piece of a body could look like a frame.
-func (s *socket) sortBindings() {
-	s.out.Lock()
-	defer s.out.Unlock()
-	s.out.sortsBindings = true
-}
+func (s *socket) sortBindings() { s.sortsBindings.Store(true) }
 
 // withSortedArguments encodes p again if it is one whole frame with exchange.bind or exchange.unbind.
 // The library writes a frame of up to 4 KiB in one piece.

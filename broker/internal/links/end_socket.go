@@ -32,11 +32,12 @@ type socket struct {
 	released    chan struct{} // wakes Read
 	readTimeout atomic.Int64  // the time that the last call of SetReadDeadline allowed
 
+	sortsBindings atomic.Bool // see sortBindings
+
 	out struct {
 		sync.Mutex
 		*bufio.Writer
-		corked        bool
-		sortsBindings bool // see sortBindings
+		batches int // calls of batch in progress
 	}
 }
 
@@ -85,15 +86,12 @@ func (s *socket) release(size int) {
 	}
 }
 
-// Write sends p at once, unless the socket is corked.
+// Write sends p at once, unless a batch is in progress.
 func (s *socket) Write(p []byte) (int, error) {
 	s.out.Lock()
 	defer s.out.Unlock()
-	if s.out.sortsBindings {
-		p = withSortedArguments(p)
-	}
 	n, err := s.out.Write(p)
-	if err == nil && !s.out.corked {
+	if err == nil && s.out.batches == 0 {
 		err = s.out.Flush()
 	}
 	return n, err
@@ -102,12 +100,14 @@ func (s *socket) Write(p []byte) (int, error) {
 // batch collects the writes of f into few system calls. f must not wait for an answer of the peer.
 func (s *socket) batch(f func() error) error {
 	s.out.Lock()
-	s.out.corked = true
+	s.out.batches++
 	s.out.Unlock()
 	err := f()
 	s.out.Lock()
 	defer s.out.Unlock()
-	s.out.corked = false
+	if s.out.batches--; s.out.batches > 0 {
+		return err
+	}
 	if flushErr := s.out.Flush(); err == nil {
 		err = flushErr
 	}

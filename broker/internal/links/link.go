@@ -104,6 +104,8 @@ type Attempt struct {
 	ID     topology.LinkID
 	Owner  string
 	Config *Config
+	// kept holds what Spec.Run leaves for the next attempt. It is empty after a restart of the link.
+	kept *any
 
 	onRunning func() // may be nil
 	passed    atomic.Uint64

@@ -53,6 +53,9 @@ type Pump struct {
 	Rewrite func(d *amqp.Delivery, out *Outgoing) (pass bool)
 	// Check, if not nil, is called before each batch of messages. Its error ends Run.
 	Check func() error
+	// Redeclare, if not nil, is called when the default exchange returns a message because its queue is
+	// missing. If Redeclare returns nil, the pump publishes the message again. Otherwise Run ends.
+	Redeclare func() error
 
 	// Acked counts the messages that the last Run has acked. Read it after Run has returned.
 	Acked int

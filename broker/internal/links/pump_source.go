@@ -31,7 +31,11 @@ func (p *Pump) openSource(a *Attempt) (*consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	once := newOnce(a, p.From.Connection.Properties, p.To.Connection.Properties, p.AckMode == OnConfirm)
+	var destination amqp.Table
+	if p.To != nil { // A shovel to an AMQP 1.0 broker has no End there.
+		destination = p.To.Connection.Properties
+	}
+	once := newOnce(a, p.From.Connection.Properties, destination, p.AckMode == OnConfirm)
 	tag := cmp.Or(p.ConsumerTag, a.ID.Name)
 	return &consumer{watchedChannel: ch, pump: p, attempt: a, once: once, tag: tag[:min(len(tag), maxName)]}, nil
 }
@@ -51,15 +55,21 @@ func (c *consumer) consume(prefetch int) (<-chan *message, error) {
 	c.goroutines.Go(func() {
 		defer close(messages)
 		for d := range deliveries {
-			stamp := c.once.take(d.Headers)
-			m := &message{tag: d.DeliveryTag, size: len(d.Body) + fieldSize(d.Headers), out: outgoingOf(&d)}
-			m.dropped = c.pump.Rewrite != nil && !c.pump.Rewrite(&d, &m.out)
-			m.out.Headers = c.once.mark(m.out.Headers, stamp)
+			m := c.pump.admit(&d, c.once)
 			c.end.socket.hold(m.size)
 			messages <- m
 		}
 	})
 	return messages, nil
+}
+
+// admit turns a delivery into the message to publish.
+func (p *Pump) admit(d *amqp.Delivery, once *once) *message {
+	stamp := once.take(d.Headers)
+	m := &message{tag: d.DeliveryTag, size: len(d.Body) + fieldSize(d.Headers), out: outgoingOf(d)}
+	m.dropped = p.Rewrite != nil && !p.Rewrite(d, &m.out)
+	m.out.Headers = once.mark(m.out.Headers, stamp)
+	return m
 }
 
 // fieldSize estimates the memory of a header's value.
@@ -139,9 +149,12 @@ func (c *consumer) close(finished bool) error {
 	if err := c.failure(); err != nil {
 		return err
 	}
-	timeout := closeTimeout
+	return c.end.Explain(c.end.socket.within(sourceCloseTimeout(finished), c.Close))
+}
+
+func sourceCloseTimeout(finished bool) time.Duration {
 	if finished {
-		timeout = lastAckTimeout
+		return lastAckTimeout
 	}
-	return c.end.Explain(c.end.socket.within(timeout, c.Close))
+	return closeTimeout
 }

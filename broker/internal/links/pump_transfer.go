@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 const (
@@ -23,6 +25,7 @@ type message struct {
 	tag      uint64 // the source's delivery tag
 	size     int
 	out      Outgoing
+	original any          // the message of an AMQP 1.0 source, or nil
 	dropped  bool         // by Pump.Rewrite
 	confirm  confirmation // nil if the message is not published
 	returned bool
@@ -44,7 +47,7 @@ type answer struct {
 func (a *answer) Done() <-chan struct{} { return a.done }
 
 // Acked implements confirmation.
-func (a *answer) Acked() bool { return isClosed(a.done) && a.acked }
+func (a *answer) Acked() bool { return base.IsClosed(a.done) && a.acked }
 
 // confirmed stands for the confirm of a message that needs none.
 var confirmed = func() confirmation {
@@ -52,15 +55,6 @@ var confirmed = func() confirmation {
 	close(a.done)
 	return a
 }()
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
 
 // ack settles one delivery or, if multiple is set, all deliveries up to tag.
 type ack struct {
@@ -93,7 +87,7 @@ type destination interface {
 	// publish sends the messages that are not dropped, and sets their confirmations.
 	publish([]*message) error
 	hasReturns() bool
-	// takeReturns marks the returned messages. It returns a reason to wait, or an error that ends the attempt.
+	// takeReturns marks the returned messages. It returns a reason to wait, or an error if a queue is missing.
 	takeReturns([]*message) (reason string, err error)
 	failed() <-chan struct{}
 	failure() error
@@ -129,7 +123,7 @@ func (p *Pump) transfer(ctx context.Context, a *Attempt, from source, to destina
 	t := &transfer{Pump: p, attempt: a, from: from, to: to, window: 1}
 	p.Acked = 0
 	var err error
-	for err == nil && (p.Limit == 0 || p.Acked < p.Limit) && !isClosed(p.Until) {
+	for err == nil && (p.Limit == 0 || p.Acked < p.Limit) && !base.IsClosed(p.Until) {
 		err = t.consume(ctx)
 	}
 	if err != nil {
@@ -241,7 +235,7 @@ func (t *transfer) publish(batch []*message) error {
 // collectConfirms settles the oldest messages in flight, as far as they are confirmed.
 func (t *transfer) collectConfirms(ctx context.Context) error {
 	n, nacked := 0, false
-	for n < len(t.flight) && !nacked && isClosed(t.flight[n].confirm.Done()) {
+	for n < len(t.flight) && !nacked && base.IsClosed(t.flight[n].confirm.Done()) {
 		if nacked = !t.flight[n].confirm.Acked(); !nacked {
 			n++
 		}
@@ -331,6 +325,9 @@ func (t *transfer) sortFlight() (reason string, err error) {
 // backOff handles a nack or a return, and pauses before the refused messages are published again.
 func (t *transfer) backOff(ctx context.Context) error {
 	reason, err := t.sortFlight()
+	if err != nil && t.Redeclare != nil {
+		reason, err = "the destination's queue was deleted", t.Redeclare()
+	}
 	if err = cmp.Or(t.to.failure(), err); err != nil {
 		return atDestination(err)
 	}

@@ -48,6 +48,7 @@ type runner struct {
 	logged           string // the last error in the log, until the link has worked
 	announced        atomic.Bool
 	finished, gaveUp bool
+	kept             any // see Attempt.kept
 }
 
 func newRunner(p *planned, number uint64, config *Config) *runner {
@@ -121,7 +122,7 @@ func (r *runner) run(ctx context.Context) {
 // newAttempt returns an attempt that continues from the given status. So a link that keeps failing
 // stays "terminated" while it tries again.
 func (r *runner) newAttempt(status httpapi.Link) *Attempt {
-	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config, onRunning: r.announce}
+	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config, kept: &r.kept, onRunning: r.announce}
 	a.mu.status = status
 	a.passed.Store(status.Passed)
 	r.attempt.Store(a)

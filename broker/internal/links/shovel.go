@@ -13,18 +13,17 @@ import (
 // planShovels returns a link for each parameter of the component shovel.
 func planShovels(s *topology.State) (specs []Spec) {
 	for _, p := range s.Parameters() {
-		if p.Component != "shovel" {
+		if p.Component != topology.ShovelComponent {
 			continue
 		}
 		// Dial checks the right to name files, since the owner's tags may change.
 		parsed, problem := parseShovel(p.Value, true)
-		run := &shovelRun{shovel: parsed, left: parsed.deleteAfter}
 		specs = append(specs, Spec{
 			ID:    topology.LinkID{Vhost: p.Vhost, Kind: httpapi.LinkShovel, Name: p.Name},
 			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
 			Describe: httpapi.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
 			Finite:   parsed.deleteAfter != deleteNever,
-			Run:      run.attempt,
+			Run:      parsed.run,
 		})
 	}
 	return specs
@@ -44,6 +43,14 @@ type shovelRun struct {
 	// left is the number of messages after which the shovel deletes itself, or deleteNever, or
 	// deleteQueueLength until the queue is counted.
 	left int
+}
+
+// run makes one attempt. The count for src-delete-after outlasts a reconnect, but not a restart.
+func (s *shovel) run(ctx context.Context, a *Attempt) error {
+	if *a.kept == nil {
+		*a.kept = &shovelRun{shovel: s, left: s.deleteAfter}
+	}
+	return (*a.kept).(*shovelRun).attempt(ctx, a)
 }
 
 // attempt connects the destination first, so that a shovel whose destination is down does not touch
@@ -75,12 +82,19 @@ func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
 }
 
 func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (to destination, closeEnd func(), err error) {
+	if s.to.protocol == protocol10 {
+		return s.openSender(ctx, a)
+	}
 	if p.To, err = a.Dial(ctx, s.to.uris); err != nil {
 		return nil, nil, err
 	}
 	a.Update(func(l *httpapi.Link) { l.Destination.URI = p.To.URI })
 	if s.to.queue != "" {
-		_, err = p.To.EnsureQueue(s.to.queue, !s.to.predeclared, s.to.queueArgs)
+		p.Redeclare = func() error {
+			_, err := p.To.EnsureQueue(s.to.queue, !s.to.predeclared, s.to.queueArgs)
+			return err
+		}
+		err = p.Redeclare()
 	}
 	if err == nil {
 		to, err = p.openDestination(a)
@@ -92,6 +106,9 @@ func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (t
 }
 
 func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
+	if s.from.protocol == protocol10 {
+		return s.openReceiver(ctx, a, p)
+	}
 	if p.From, err = a.Dial(ctx, s.from.uris); err != nil {
 		return nil, nil, err
 	}
@@ -103,6 +120,30 @@ func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from s
 		p.From.Close()
 	}
 	return from, p.From.Close, err
+}
+
+func (s *shovel) openSender(ctx context.Context, a *Attempt) (to destination, closeEnd func(), err error) {
+	end, err := a.dial10(ctx, s.to.uris)
+	if err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *httpapi.Link) { l.Destination.URI = end.uri })
+	if to, err = end.openSender(ctx, s.to.address, s.ackMode == OnConfirm, s.rewriter10(a)); err != nil {
+		end.disconnect()
+	}
+	return to, end.disconnect, err
+}
+
+func (s *shovel) openReceiver(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
+	end, err := a.dial10(ctx, s.from.uris)
+	if err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *httpapi.Link) { l.Source.URI = end.uri })
+	if from, err = end.openReceiver(ctx, s.from.address, p); err != nil {
+		end.disconnect()
+	}
+	return from, end.disconnect, err
 }
 
 // declareSource sets the pump's queue, and counts the queue's messages if the shovel needs the number.
@@ -134,6 +175,9 @@ func bindTemporaryQueue(e *End, exchange, key string) (string, error) {
 
 // rewriter returns the function that addresses each message and applies the keys dest-….
 func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
+	if s.to.protocol == protocol10 {
+		return nil // See rewriter10.
+	}
 	hop := s.hop(a)
 	return func(_ *amqp.Delivery, out *Outgoing) bool {
 		if s.to.queue != "" {

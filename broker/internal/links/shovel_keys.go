@@ -113,6 +113,19 @@ func (k *shovelKeys) finishNested(name string, inner *shovelKeys) {
 	}
 }
 
+// texts returns an object whose values are strings. If known is not nil, it selects the valid names.
+func (k *shovelKeys) texts(key string, known func(name string) bool) map[string]string {
+	_, inner := k.nested(key)
+	texts := map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(inner.object)) {
+		if known == nil || known(name) {
+			texts[name] = *inner.text(name)
+		}
+	}
+	k.finishNested(key, inner)
+	return texts
+}
+
 // table returns an object as an AMQP table.
 func (k *shovelKeys) table(key string) amqp.Table {
 	_, inner := k.nested(key)

@@ -40,6 +40,7 @@ type shovel struct {
 
 	addForwardHeaders, addTimestamp bool
 	overwrites                      []func(*amqp.Publishing) // dest-publish-properties
+	sections10                      struct{ properties, application, annotations map[string]string }
 }
 
 // shovelEnd holds the keys that the source and the destination have in common.
@@ -79,7 +80,10 @@ func parseShovel(value string, isAdministrator bool) (s *shovel, problem string)
 	s.parseSource(k)
 	s.addForwardHeaders = k.flag("dest-add-forward-headers", "add-forward-headers")
 	s.addTimestamp = k.flag("dest-add-timestamp-header", "add-timestamp-header")
-	if s.to.protocol != protocol10 {
+	if s.to.protocol == protocol10 {
+		s.sections10.properties = k.texts("dest-properties", func(name string) bool { return properties10[name] != nil })
+		s.sections10.application, s.sections10.annotations = k.texts("dest-application-properties", nil), k.texts("dest-message-annotations", nil)
+	} else {
 		s.parseProperties(k)
 	}
 	return s, k.finish()

@@ -1,0 +1,314 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	amqp10 "github.com/Azure/go-amqp"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// end10 is a shovel's AMQP 1.0 connection. The calls on it take no context of the attempt: closing the
+// socket ends them, as it does for an End.
+type end10 struct {
+	conn       *amqp10.Conn
+	session    *amqp10.Session
+	uri        string // without secrets
+	socket     *socket
+	stop       func() bool // cancels socket.closeAfter
+	goroutines sync.WaitGroup
+
+	broken chan struct{}
+	breaks sync.Once
+	err    error // set before broken is closed
+}
+
+// dial10 connects to one of the URIs. The caller must call disconnect.
+func (a *Attempt) dial10(ctx context.Context, uris []string) (*end10, error) {
+	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*end10, error) {
+		options, err := e.options10(a.connectionName())
+		if err != nil {
+			return nil, err
+		}
+		end := &end10{uri: e.redacted, broken: make(chan struct{})}
+		end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
+			if end.conn, err = amqp10.NewConn(ctx, s, options); err != nil {
+				return fmt.Errorf("the broker refused the login, or does not speak AMQP 1.0: %w", explain10(err))
+			}
+			end.session, err = end.conn.NewSession(ctx, nil)
+			return explain10(err)
+		})
+		if err != nil {
+			return nil, err
+		}
+		end.stop = end.socket.closeAfter(ctx)
+		end.goroutines.Go(func() {
+			<-end.conn.Done()
+			_ = end.fail(cmp.Or(end.conn.Err(), errConnectionLost))
+		})
+		return end, nil
+	})
+}
+
+// options10 interprets the query options hostname and sasl. RabbitMQ reads the vhost from the host name.
+func (e *endpoint) options10(name string) (*amqp10.ConnOptions, error) {
+	options := &amqp10.ConnOptions{ContainerID: name, HostName: e.host, IdleTimeout: 3 * e.heartbeat}
+	if e.vhost != "" {
+		options.HostName = "vhost:" + e.vhost
+	}
+	options.HostName = cmp.Or(e.query.Get("hostname"), options.HostName)
+	switch sasl := e.query.Get("sasl"); {
+	case sasl == "plain", sasl == "" && e.hasLogin:
+		options.SASLType = amqp10.SASLTypePlain(e.user, e.password)
+	case sasl == "anon", sasl == "":
+		options.SASLType = amqp10.SASLTypeAnonymous()
+	case sasl == "external":
+		options.SASLType = amqp10.SASLTypeExternal("")
+	case sasl != "none":
+		return nil, errors.New("sasl must be plain, anon, external or none")
+	}
+	return options, nil
+}
+
+// explain10 shortens an error of go-amqp, as explain does for amqp091-go.
+func explain10(err error) error {
+	var refusal *amqp10.Error
+	var lost *amqp10.ConnError
+	switch {
+	case errors.As(err, &refusal) && refusal != nil:
+		return fmt.Errorf("%s: %s", refusal.Condition, refusal.Description)
+	case errors.As(err, &lost):
+		return errConnectionLost
+	}
+	return explain(err)
+}
+
+// fail records the end's first error, and returns that error. It returns nil for nil.
+func (e *end10) fail(err error) error {
+	if err == nil {
+		return nil
+	}
+	e.breaks.Do(func() {
+		e.err = fmt.Errorf("%s: %w", e.uri, explain10(err))
+		close(e.broken)
+	})
+	return e.err
+}
+
+func (e *end10) failed() <-chan struct{} { return e.broken }
+
+func (e *end10) failure() error {
+	if base.IsClosed(e.broken) {
+		return e.err
+	}
+	return nil
+}
+
+func (e *end10) abort() { e.socket.Close() }
+
+func (e *end10) disconnect() {
+	e.stop()
+	_ = e.socket.within(closeTimeout, e.conn.Close) // The connection may have failed already.
+	e.socket.Close()
+	e.goroutines.Wait()
+}
+
+// receiver is a pump's source in AMQP 1.0. Its link outlasts the pump's consumers, and it gives credit
+// by hand, so the broker never sends more than the pump's limit.
+type receiver struct {
+	*end10
+	link      *amqp10.Receiver
+	pump      *Pump
+	pause     context.CancelFunc // ends the current consumer; nil while there is none
+	credit    int                // messages that the broker may have sent or may send, and that are not acked
+	lastTag   uint64             // owned by the consumer's goroutine
+	unsettled struct {
+		sync.Mutex
+		byTag map[uint64]*amqp10.Message
+	}
+	oldestTag uint64 // all lower tags are acked
+}
+
+func (e *end10) openReceiver(ctx context.Context, address string, p *Pump) (*receiver, error) {
+	link, err := e.session.NewReceiver(ctx, address, &amqp10.ReceiverOptions{
+		Credit: -1, SourceDurability: amqp10.DurabilityUnsettledState,
+		RequestedSenderSettleMode: amqp10.SenderSettleModeUnsettled.Ptr(),
+	})
+	r := &receiver{end10: e, link: link, pump: p}
+	r.unsettled.byTag = map[uint64]*amqp10.Message{}
+	return r, e.fail(err)
+}
+
+func (r *receiver) consume(prefetch int) (<-chan *message, error) {
+	if err := r.giveCredit(prefetch - r.credit); err != nil {
+		return nil, err
+	}
+	ctx, pause := context.WithCancel(context.Background())
+	r.pause = pause
+	messages := make(chan *message, prefetch)
+	r.goroutines.Go(func() {
+		defer close(messages)
+		for {
+			received, err := r.link.Receive(ctx, nil)
+			if err != nil {
+				if ctx.Err() == nil {
+					_ = r.fail(err)
+				}
+				return
+			}
+			select {
+			case messages <- r.admit(received):
+			case <-r.broken: // Only a broker that ignores its credit fills the channel.
+				return
+			}
+		}
+	})
+	return messages, nil
+}
+
+func (r *receiver) admit(received *amqp10.Message) *message {
+	r.lastTag++
+	r.unsettled.Lock()
+	r.unsettled.byTag[r.lastTag] = received
+	r.unsettled.Unlock()
+	d := deliveryOf(received)
+	d.DeliveryTag = r.lastTag
+	m := r.pump.admit(&d, new(once))
+	m.original = received
+	r.socket.hold(m.size)
+	return m
+}
+
+func (r *receiver) giveCredit(n int) error {
+	if n <= 0 {
+		return nil
+	}
+	r.credit += n
+	return r.fail(r.link.IssueCredit(uint32(n)))
+}
+
+func (r *receiver) cancel() {
+	if r.pause != nil {
+		r.pause()
+		r.pause = nil
+	}
+}
+
+func (r *receiver) cancelled() error   { return r.fail(errors.New("the broker detached the link")) }
+func (r *receiver) check() error       { return nil }
+func (r *receiver) exactlyOnce() bool  { return false }
+func (r *receiver) release(m *message) { r.socket.release(m.size) }
+
+func (r *receiver) ack(acks []ack) error {
+	var accepted []*amqp10.Message
+	r.unsettled.Lock()
+	for _, a := range acks {
+		first := a.tag
+		if a.multiple {
+			first, r.oldestTag = r.oldestTag, a.tag+1
+		}
+		for tag := first; tag <= a.tag; tag++ {
+			if m := r.unsettled.byTag[tag]; m != nil {
+				accepted = append(accepted, m)
+				delete(r.unsettled.byTag, tag)
+			}
+		}
+	}
+	r.unsettled.Unlock()
+	for _, m := range accepted {
+		if err := r.link.AcceptMessage(context.Background(), m); err != nil {
+			return r.fail(err)
+		}
+	}
+	if r.credit -= len(accepted); r.pause == nil {
+		return nil
+	}
+	return r.giveCredit(len(accepted))
+}
+
+// close ends the session. The broker answers after it has processed the dispositions.
+func (r *receiver) close(finished bool) error {
+	r.cancel()
+	if err := r.failure(); err != nil {
+		return err
+	}
+	return r.fail(r.socket.within(sourceCloseTimeout(finished), func() error { return r.session.Close(context.Background()) }))
+}
+
+// sender is a pump's destination in AMQP 1.0. Only the outcome "accepted" counts as a confirm.
+type sender struct {
+	*end10
+	link     *amqp10.Sender
+	change   func(*amqp10.Message)
+	awaiting chan outcome // nil if the pump needs no confirms
+}
+
+// outcome is a message that waits for the broker's disposition.
+type outcome struct {
+	receipt amqp10.SendReceipt
+	answer  *answer
+}
+
+func (e *end10) openSender(ctx context.Context, address string, confirms bool, change func(*amqp10.Message)) (*sender, error) {
+	mode := amqp10.SenderSettleModeSettled
+	if confirms {
+		mode = amqp10.SenderSettleModeUnsettled
+	}
+	link, err := e.session.NewSender(ctx, address, &amqp10.SenderOptions{SettlementMode: &mode, TargetDurability: amqp10.DurabilityUnsettledState})
+	if err != nil {
+		return nil, e.fail(err)
+	}
+	s := &sender{end10: e, link: link, change: change}
+	if confirms {
+		s.awaiting = make(chan outcome, maxWindow)
+		e.goroutines.Go(s.awaitOutcomes)
+	}
+	return s, nil
+}
+
+func (s *sender) awaitOutcomes() {
+	for {
+		select {
+		case o := <-s.awaiting:
+			state, err := o.receipt.Wait(context.Background())
+			if s.fail(err) != nil {
+				return
+			}
+			_, o.answer.acked = state.(*amqp10.StateAccepted)
+			close(o.answer.done)
+		case <-s.broken:
+			return
+		}
+	}
+}
+
+func (s *sender) publish(messages []*message) error {
+	for _, m := range messages {
+		if m.dropped {
+			continue
+		}
+		sent := message10Of(m)
+		if s.change(sent); s.awaiting == nil {
+			if err := s.link.Send(context.Background(), sent, nil); err != nil {
+				return s.fail(err)
+			}
+			m.confirm = confirmed
+			continue
+		}
+		receipt, err := s.link.SendWithReceipt(context.Background(), sent, nil)
+		if err != nil {
+			return s.fail(err)
+		}
+		a := &answer{done: make(chan struct{})}
+		m.confirm = a
+		s.awaiting <- outcome{receipt, a}
+	}
+	return nil
+}
+
+func (s *sender) hasReturns() bool                       { return false }
+func (s *sender) takeReturns([]*message) (string, error) { return "", nil }
