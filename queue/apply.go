@@ -187,11 +187,14 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	// A producer may retry a refused publish that has a sequence number. To avoid duplicates from the
 	// retry, such a publish is enqueued in all of its queues or in none.
 	refused := op.Sequence > 0 && m.refuses(op)
-	none := refused
+	none, missing := refused, 0
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
 		switch {
 		case q == nil:
+			if missing++; missing == op.Queues() {
+				fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
+			}
 		case q.settings.Refuses() && q.full(m.enqueuedBodySize(op)):
 			refused = true
 			if q.settings.Overflow == RejectPublishDLX {

@@ -68,7 +68,7 @@ type Code uint8
 const (
 	OK       Code = iota
 	Exists        // Create: the queue exists, and stays as it is
-	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue
+	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue; enqueue: none of its queues exists
 	NotEmpty      // Delete with IfEmpty, DeleteEmpty: the queue has messages
 	TooOld        // enqueue: the producer's sequence is too old to check for a duplicate
 	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message

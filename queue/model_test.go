@@ -244,6 +244,8 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 	case o.enqueues():
 		if slices.ContainsFunc(o.queues, func(id entry.QueueID) bool { return w.queues[id] != nil }) {
 			w.remember(o)
+		} else if len(o.queues) > 0 {
+			say(NoQueue, 0)
 		}
 		for _, id := range o.queues {
 			if q := w.queues[id]; q != nil {

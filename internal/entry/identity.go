@@ -14,6 +14,9 @@ const (
 	// LinkProducerCapability is the capability of a server that stores a message without its two
 	// producer headers if the producer's name starts with LinkProducerPrefix.
 	LinkProducerCapability = "mirrormq_link_producers"
+	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
+	// its queue is deleted while the publish is on its way.
+	LinkProperty = "mirrormq_link"
 	// LinkProducerPrefix starts the names of the links' producers.
 	LinkProducerPrefix = "mirrormq-link/"
 )

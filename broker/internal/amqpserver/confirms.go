@@ -3,6 +3,7 @@ package amqpserver
 import (
 	"errors"
 	"math/bits"
+	"slices"
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
@@ -194,6 +195,21 @@ func refusals(results []queue.OpResult) bool {
 		}
 	}
 	return false
+}
+
+// refuseOrphans returns the results with a refusal for each publish whose queues were all deleted. A
+// queue leaves its group before it leaves the topology, so such a publish still has a route and is not
+// returned. Other clients get an ack, as in RabbitMQ; a link would then ack a lost message at its source.
+// A publish to several groups is not refused, because another group may have stored it.
+func refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
+	results = slices.Clone(results)
+	for i, result := range results {
+		isShared := func(r confirmRange) bool { return r.shared != nil && r.op == result.Op }
+		if result.Code == queue.NoQueue && !slices.ContainsFunc(ranges, isShared) {
+			results[i].Code = queue.Full
+		}
+	}
+	return results
 }
 
 // splitRefused splits the ranges so that each refused publish has its own range, which is marked as

@@ -52,6 +52,7 @@ type connection struct {
 	stalls        stalls      // tracks when the reader waits for this broker, not for the client
 	forced        atomic.Bool // the broker closed the connection, and the client is not at fault
 	evicted       atomic.Bool // the client has left; the broker drops the publishes that it has not read
+	needsQueue    atomic.Bool // the client is a link, and has published a mandatory message: see refuseOrphans
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // cancels the pending methods
 

@@ -42,6 +42,7 @@ type capabilities struct {
 	blocked      bool // connection.blocked
 	cancelNotify bool // basic.cancel from the broker (consumer_cancel_notify)
 	authFailure  bool // connection.close after a refused login (authentication_failure_close)
+	link         bool // the client is a link: see entry.LinkProperty
 }
 
 func clientCapabilities(properties amqp.Table) capabilities {
@@ -50,7 +51,7 @@ func clientCapabilities(properties amqp.Table) capabilities {
 		yes, _ := table[name].(bool)
 		return yes
 	}
-	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close")}
+	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close"), properties[entry.LinkProperty] == true}
 }
 
 // clientName returns the client's connection name or product, for the log.

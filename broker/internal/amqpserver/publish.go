@@ -103,6 +103,9 @@ func (ch *channel) basicPublish(arguments []byte) error {
 		c.publishes = true
 		c.outbox.setPublishing()
 	}
+	if m.Mandatory && c.session.can.link {
+		c.needsQueue.Store(true)
+	}
 	r, err := c.routes.find(c, m.Exchange, m.RoutingKey)
 	if err != nil {
 		return err

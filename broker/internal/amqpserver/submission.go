@@ -54,6 +54,9 @@ func (p *txPart) submit(result func(error)) {
 // refused. Called on the group's goroutine.
 func (s *submission) complete(o raftgroup.Outcome) {
 	c, err := s.buffer.conn, o.Err
+	if len(o.Ops) > 0 && c.needsQueue.Load() {
+		o.Ops = refuseOrphans(s.confirms, o.Ops)
+	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused
 	}

@@ -14,6 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -78,7 +79,7 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 	config := amqp.Config{
 		Vhost: end.Vhost, SASL: e.logins(), Heartbeat: e.heartbeat, Locale: "en_US",
 		ChannelMax: uint16(e.channelMax), FrameSize: e.frameMax,
-		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName()},
+		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
 	}
 	if end.Local {
 		end.User, config.SASL = a.Owner, []amqp.Authentication{&amqp.PlainAuth{Username: a.Owner}}
