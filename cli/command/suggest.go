@@ -195,7 +195,7 @@ func (s *suggester) named() string {
 	if slices.ContainsFunc(s.path, func(word string) bool { return word == "declare" || word == "add" }) {
 		return ""
 	}
-	for _, noun := range []string{"queue", "exchange", "user", "vhost"} {
+	for _, noun := range []string{"queue", "exchange", "user", "vhost", "shovel"} {
 		if slices.ContainsFunc(s.path, func(word string) bool { return strings.TrimSuffix(word, "s") == noun }) {
 			return strings.ToUpper(noun)
 		}
@@ -211,7 +211,7 @@ func (s *suggester) things(place, prefix string) ([]suggestion, bool) {
 		return nil, true
 	case "TAG":
 		return wordsOf(flagWordsOf["tags"]), false
-	case "QUEUE", "EXCHANGE", "USER", "VHOST", "BROKER", "GROUP":
+	case "QUEUE", "EXCHANGE", "USER", "VHOST", "SHOVEL", "BROKER", "GROUP":
 		list := s.ask(s, strings.ToLower(place)+"s", prefix)
 		slices.SortStableFunc(list, func(a, b suggestion) int { return cmp.Compare(a.text, b.text) })
 		return slices.DeleteFunc(list, func(o suggestion) bool { return strings.ContainsFunc(o.text, ui.IsControl) }), false

@@ -110,6 +110,8 @@ func fetchNames(ctx context.Context, a *api.Client, things, vhost, prefix string
 		err = a.Get(ctx, things+"/"+url.PathEscape(vhost)+"?"+query.Encode(), &page)
 	case "users", "vhosts":
 		err = a.Get(ctx, things, &found)
+	case "shovels":
+		err = a.Get(ctx, "parameters/shovel/"+url.PathEscape(vhost)+"?columns=name", &found)
 	case "brokers", "groups":
 		var cluster httpapi.Cluster
 		if err = a.Get(ctx, "cluster", &cluster); err != nil {

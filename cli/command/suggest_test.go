@@ -39,6 +39,7 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 		"user permit u --vhost ":           "vhosts",
 		"user tags u management mon":       "monitoring",
 		"user delete ":                     "users",
+		"shovel restart ":                  "shovels",
 		"transfer ":                        "groups",
 		"transfer 1 ":                      "brokers",
 		"drain ":                           "brokers",
