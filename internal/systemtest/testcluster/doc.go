@@ -22,6 +22,7 @@
 //   - -chaos 2m runs random faults for that time (make chaos DURATION=2m);
 //   - -measure prints how long clients stall (make standstill);
 //   - -catchup prints how a mirror that catches up affects clients (make catchup);
+//   - -two-sites cuts two federated clusters apart (make two-sites);
 //   - -joins adds brokers under load (make members).
 //
 // A Flood is an alternative to a Load. A Flood's clients run at full speed, never reconnect, and
