@@ -172,13 +172,7 @@ func (w *writer) encode(d *delivery) error {
 			return nil
 		}
 	}
-	var content entry.Content
-	var err error
-	if to.identities == nil {
-		content, err = w.bodies.Content(to.channelQueue.buffer.id, d.ref)
-	} else {
-		content, err = w.identifiedContent(d)
-	}
+	content, err := w.content(d)
 	switch {
 	case err != nil && !channel.isOpen():
 		return nil // The channel closed while the body was fetched from another broker.
@@ -220,6 +214,14 @@ func (w *writer) encode(d *delivery) error {
 	e.to = len(w.buffer)
 	w.encoded = append(w.encoded, e)
 	return nil
+}
+
+// content reads a delivery's content, which is valid until the next call.
+func (w *writer) content(d *delivery) (entry.Content, error) {
+	if d.to.identities != nil {
+		return w.identifiedContent(d)
+	}
+	return w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
 }
 
 // unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
