@@ -204,8 +204,8 @@ joining: ## how long a broker takes to join, beside clients and up to 10 million
 	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'MeasureJoining/$(BACKLOG)' -join-times
 
 .PHONY: two-sites
-two-sites: ## cut two federated clusters apart for a minute, and kill the brokers that run their links
-	$(GOTEST) -count=1 -v -timeout 5m ./internal/systemtest/testcluster -run TwoSites -two-sites
+two-sites: build ## cut two federated clusters apart for a minute, and kill the brokers that run their links
+	$(GOTEST) -count=1 -v -timeout 5m ./internal/systemtest/testcluster -run TwoSites -two-sites -binary $(CURDIR)/$(BINARY)
 
 standstill: ## how long clients stand still when a broker of three is lost, TIMES times each
 	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureStandStills -measure $(TIMES)
