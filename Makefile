@@ -137,6 +137,10 @@ rabbitmqctl-short: build ## the same for eight calls
 links: build ## run shovels and federation between our broker and RabbitMQ, if it is installed
 	$(GOTEST) -count=1 -v -parallel 8 -timeout 10m ./internal/systemtest/links -binary $(abspath $(BINARY))
 
+.PHONY: shovel-speed
+shovel-speed: build ## measure our shovel, a Go program and RabbitMQ's shovel, and check the ratios (two minutes)
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/links -run MeasureShovels -speed -binary $(abspath $(BINARY))
+
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
 	$(GOTEST) -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 

@@ -118,7 +118,7 @@ func (e *end10) disconnect() {
 }
 
 // receiver is a pump's source in AMQP 1.0. Its link outlasts the pump's consumers, and it gives credit
-// by hand, so the broker never sends more than the pump's limit.
+// by hand, so that the broker sends no more than the pump's limit.
 type receiver struct {
 	*end10
 	link      *amqp10.Receiver
@@ -152,7 +152,8 @@ func (r *receiver) consume(prefetch int) (<-chan *message, error) {
 	messages := make(chan *message, prefetch)
 	r.goroutines.Go(func() {
 		defer close(messages)
-		for {
+		// RabbitMQ 3 sends a few messages beyond its credit. Those stay unsettled, so it requeues them.
+		for r.pump.Limit == 0 || r.lastTag < uint64(r.pump.Limit) {
 			received, err := r.link.Receive(ctx, nil)
 			if err != nil {
 				if ctx.Err() == nil {
@@ -166,6 +167,7 @@ func (r *receiver) consume(prefetch int) (<-chan *message, error) {
 				return
 			}
 		}
+		<-ctx.Done()
 	})
 	return messages, nil
 }

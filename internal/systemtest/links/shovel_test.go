@@ -1,0 +1,92 @@
+package links
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+)
+
+// Each broker runs the shovel once at the source and once at the destination.
+func TestShovelsBetweenMirrorMQAndRabbitMQ(t *testing.T) {
+	bothWays(t, func(t *testing.T, from, to *site) {
+		from.declareQueue("in")
+		to.declareQueue("out")
+		deliveries := to.consume("out")
+		for _, runner := range []*site{from, to} {
+			uris := map[*site]string{from: from.uri(), to: to.uri()}
+			uris[runner] = "amqp:///" + runner.vhost
+			bodies := numbered(runner.vhost+"-", 500)
+			from.publish("", "in", bodies...)
+			runner.putParameter("shovel", "s", `{"src-uri":%q,"src-queue":"in","dest-uri":%q,"dest-queue":"out",
+				"src-delete-after":"queue-length","dest-add-forward-headers":true}`, uris[from], uris[to])
+			hops := fmt.Sprint(expect(t, deliveries, bodies...).Headers["x-shovelled"])
+			if want := "shovel-name:s shovel-type:dynamic shovel-vhost:" + runner.vhost + " shovelled-by:"; !strings.Contains(hops, want) {
+				t.Errorf("%s: x-shovelled is %s, want it to contain %s", runner.broker.Program.Name(), hops, want)
+			}
+			runner.awaitAnswer("parameters/shovel/VHOST", `"name":"s"`, false)
+		}
+		if n := from.ready("in"); n != 0 {
+			t.Errorf("BROKEN PROMISE: the source still has %d messages, want none", n)
+		}
+	})
+}
+
+func TestAShovelWaitsForRabbitMQ(t *testing.T) {
+	t.Parallel()
+	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
+	ours.declareQueue("in")
+	const shovel = `{"src-uri":"amqp:///%s","src-queue":"in","dest-uri":%q,"dest-queue":"out","reconnect-delay":1,
+		"dest-queue-args":{"x-max-length":10,"x-overflow":"reject-publish"}}`
+	ours.putParameter("shovel", "s", shovel, ours.vhost, strings.Replace(theirs.uri(), ":guest@", ":wrong@", 1))
+	ours.awaitAnswer("links/VHOST", "refused the login", true)
+	bodies := numbered("m", 40)
+	ours.publish("", "in", bodies...)
+	ours.putParameter("shovel", "s", shovel, ours.vhost, theirs.uri())
+	ours.awaitAnswer("links/VHOST", "is full", true)
+	expect(t, theirs.consume("out"), bodies...)
+}
+
+// Messages go to RabbitMQ, from queue to queue there, and back. RabbitMQ's ends speak AMQP 1.0.
+func TestShovelsWithAMQP10Ends(t *testing.T) {
+	t.Parallel()
+	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
+	ours.declareQueue("in")
+	ours.declareQueue("out")
+	theirs.declareQueue("first")
+	theirs.declareQueue("second")
+	bodies := numbered("m", 1500)
+	ours.publish("", "in", bodies...)
+	must(t, ours.channel.Publish("", "in", false, false, amqp091.Publishing{
+		Body: []byte("last"), DeliveryMode: amqp091.Persistent, MessageId: "id", CorrelationId: "c", ContentType: "a/b", Type: "t",
+		Timestamp: time.Unix(1e9, 0), Headers: amqp091.Table{"n": int32(7), "x-list": []any{"a"}},
+	}))
+	ours.publish("", "in", "stays")
+	local := "amqp:///" + ours.vhost
+	ours.putParameter("shovel", "there", `{"src-uri":%q,"src-queue":"in","dest-protocol":"amqp10","dest-uri":%q,"dest-address":"/amq/queue/first",
+		"dest-application-properties":{"added":"yes"},"dest-properties":{"reply_to":"r"}}`, local, theirs.uri())
+	ours.putParameter("shovel", "across", `{"src-protocol":"amqp10","src-uri":%q,"src-address":"/amq/queue/first",
+		"dest-protocol":"amqp10","dest-uri":%[1]q,"dest-address":"/amq/queue/second","dest-add-forward-headers":true}`, theirs.uri())
+	ours.putParameter("shovel", "back", `{"src-protocol":"amqp10","src-uri":%q,"src-address":"/amq/queue/second","src-prefetch-count":16,
+		"src-delete-after":1501,"dest-uri":%q,"dest-queue":"out"}`, theirs.uri(), local)
+	d := expect(t, ours.consume("out"), append(bodies, "last")...)
+	got := fmt.Sprintln(d.DeliveryMode, d.MessageId, d.CorrelationId, d.ContentType, d.Type, d.ReplyTo, d.Timestamp.Unix(),
+		d.Headers["n"], d.Headers["x-list"], d.Headers["added"], d.Headers["shovel-name"])
+	if want := "2 id c a/b t r 1000000000 7 [a] yes across\n"; got != want {
+		t.Errorf("got the properties %s want %s", got, want)
+	}
+	ours.awaitAnswer("parameters/shovel/VHOST", `"name":"back"`, false)
+	expect(t, theirs.consume("second"), "stays")
+}
+
+func TestAnAMQP10EndSaysWhyItFails(t *testing.T) {
+	t.Parallel()
+	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
+	const shovel = `{"src-protocol":"amqp10","src-uri":%q,"src-address":"/amq/queue/absent","dest-uri":"amqp:///%s","dest-queue":"out"}`
+	ours.putParameter("shovel", "s", shovel, strings.Replace(theirs.uri(), ":guest@", ":wrong@", 1), ours.vhost)
+	ours.awaitAnswer("links/VHOST", "refused the login", true)
+	ours.putParameter("shovel", "s", shovel, theirs.uri(), ours.vhost)
+	ours.awaitAnswer("links/VHOST", "no queue 'absent'", true)
+}
