@@ -3,6 +3,7 @@ package links
 import (
 	"context"
 	"fmt"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -33,6 +34,7 @@ const maxPrefetch = 1<<16 - 1
 // the messages, and has up to Prefetch of them in flight. If the destination refuses a message, the
 // pump waits and publishes the message again.
 type Pump struct {
+	// From and To must be two connections: a pump that holds many bytes stops reading From.
 	From, To *End
 	Queue    string
 	// ConsumerTag is the link's name if it is empty.
@@ -133,6 +135,19 @@ func prefixed(prefix string, err error) error {
 }
 
 // waiting shows in the status why a running link passes nothing; "" says that the link continues.
+// A new reason also becomes the link's last error, and is logged.
 func (a *Attempt) waiting(reason string) {
-	a.Update(func(l *httpapi.Link) { l.Reason = reason })
+	isNew := false
+	a.Update(func(l *httpapi.Link) {
+		if l.State != httpapi.LinkRunning || l.Reason == reason {
+			return
+		}
+		if l.Reason = reason; reason != "" {
+			isNew = l.LastError != reason
+			l.LastError, l.LastErrorAt = reason, time.Now()
+		}
+	})
+	if isNew {
+		a.Config.Logger.Warn("a link waits", "vhost", a.ID.Vhost, "kind", a.ID.Kind, "name", a.ID.Name, "reason", reason)
+	}
 }
