@@ -11,7 +11,7 @@ import (
 // startLinks starts the engine for shovels, federation and moves. The engine starts before the broker
 // is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
-	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.management.Connect, Logger: b.logger}
+	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.management.Connect, MoveBatch: b.http.MoveBatch, Logger: b.logger}
 	serves := func() bool { return b.life.Ready() && b.management.Clients() != httpapi.ClientsStopped }
 	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves})
 }

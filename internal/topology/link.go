@@ -26,7 +26,7 @@ const (
 	ShovelComponent      = "shovel"
 	UpstreamComponent    = "federation-upstream"
 	UpstreamSetComponent = "federation-upstream-set"
-	MoveComponent        = "move"
+	MoveComponent        = "mirrormq-move" // reserved; older releases let users store any component
 )
 
 // LinkID identifies a link: a shovel, a federation link or a move.

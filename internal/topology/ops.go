@@ -50,6 +50,7 @@ const (
 	opDeleteRevision     opCode = 39
 	opAssignLink         opCode = 40
 	opWithdrawBroker     opCode = 41
+	opUpdateMove         opCode = 42
 )
 
 // op is one change, decoded.
@@ -145,6 +146,8 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return adoptParameter{parseOwnedParameter(r)}
 	case opDeleteRevision:
 		return deleteRevision{parseParameter(r), r.Uvarint()}
+	case opUpdateMove:
+		return updateMove{parseParameter(r), r.Text()}
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

@@ -10,16 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// moveRequest is the body of a request to move messages. Ids are strings.
-type moveRequest struct {
-	To    string   `json:"to"`
-	IDs   []string `json:"ids"`
-	Match string   `json:"match"`
-	After string   `json:"after"`
-	Until string   `json:"until"`
-}
-
-func (m *moveRequest) move(user string, args []string) (move messages.Move, err error) {
+// parseMove checks the ids of a request. args holds the vhost and the source queue.
+func parseMove(m *httpapi.MoveRequest, user string, args []string) (move messages.Move, err error) {
 	move = messages.Move{User: user, Vhost: args[0], From: args[1], To: m.To, Selection: messages.Selection{Match: m.Match}}
 	if move.After, err = messageID(m.After); err != nil {
 		return move, fmt.Errorf("after: want the id of a message")
@@ -49,11 +41,11 @@ func (s *Server) retryMessages(w http.ResponseWriter, r *http.Request, args []st
 }
 
 func (s *Server) serveMove(w http.ResponseWriter, r *http.Request, args []string, needsTarget bool) {
-	var body moveRequest
+	var body httpapi.MoveRequest
 	if !decode(w, r, &body) {
 		return
 	}
-	move, err := body.move(viewerOf(r).name, args)
+	move, err := parseMove(&body, viewerOf(r).name, args)
 	if err == nil && needsTarget && move.To == "" {
 		err = fmt.Errorf("to: want the name of a queue")
 	}

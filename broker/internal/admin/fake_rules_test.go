@@ -132,6 +132,16 @@ func (f *fakeSource) Browse(context.Context, string, httpapi.QueueName, messages
 	return nil, messages.Part{}, f.changeError
 }
 
+func (f *fakeSource) StartMove(_ context.Context, name string, m messages.Move) (httpapi.Move, error) {
+	return httpapi.Move{Name: name}, f.change(fmt.Sprintf("start move %+v", m))
+}
+
+func (f *fakeSource) Moves(context.Context, string, bool) ([]httpapi.Move, error) { return nil, nil }
+
+func (f *fakeSource) StopMove(_ context.Context, _, name, _ string) (httpapi.Move, error) {
+	return httpapi.Move{Name: name}, f.change("stop move " + name)
+}
+
 func (f *fakeSource) MoveMessages(_ context.Context, m messages.Move) (messages.Moved, error) {
 	return messages.Moved{Moved: 1}, f.change(fmt.Sprintf("move %+v", m))
 }

@@ -43,16 +43,26 @@ func (s *Server) routes(withLimits bool) []route {
 // messageRoutes returns the routes for individual messages. The queue's leader serves these routes.
 // As in Server.routes, requests from other brokers bypass the concurrency slots.
 func (s *Server) messageRoutes(withLimits bool) []route {
-	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
+	limited := func(in *limiter, h handler) handler {
 		if withLimits {
-			h = in.limitAPI(h)
+			return in.limitAPI(h)
 		}
-		return map[string]handler{method: h}
+		return h
+	}
+	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
+		return map[string]handler{method: limited(in, h)}
 	}
 	return []route{
 		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
 		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.retryMessages)},
 		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages)},
+		{"moves", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
+		{"moves/*", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
+		{"moves/*/*", managing, map[string]handler{
+			http.MethodGet:    limited(s.limiters.reads, s.move),
+			http.MethodPut:    limited(s.limiters.moves, s.startMove),
+			http.MethodDelete: s.stopMove,
+		}},
 	}
 }
 

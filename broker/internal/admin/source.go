@@ -207,6 +207,14 @@ type Messages interface {
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)
+	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the
+	// same move exists under that name, StartMove returns the existing move.
+	StartMove(ctx context.Context, name string, m messages.Move) (httpapi.Move, error)
+	// Moves returns the running and recent moves out of the queues that user may read, oldest first.
+	// The user "" may read all queues. If fresh is set, the result has all committed changes.
+	Moves(ctx context.Context, user string, fresh bool) ([]httpapi.Move, error)
+	// StopMove makes a move end after its current batch.
+	StopMove(ctx context.Context, vhost, name, user string) (httpapi.Move, error)
 }
 
 // Others is the part of a Source that reaches the other brokers.

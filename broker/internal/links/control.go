@@ -28,7 +28,7 @@ func (e *Engine) Statuses() (list []httpapi.Link) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, id := range slices.SortedFunc(maps.Keys(e.mu.runners), topology.LinkID.Compare) {
-		if r, p := e.mu.runners[id], v.byID[id]; p != nil && !r.stopping && r.matches(p, v.assigned[id].Number) {
+		if r, p := e.mu.runners[id], v.byID[id]; p != nil && !p.Unlisted && !r.stopping && r.matches(p, v.assigned[id].Number) {
 			list = append(list, r.attempt.Load().status())
 		}
 	}
@@ -40,6 +40,9 @@ func (e *Engine) Statuses() (list []httpapi.Link) {
 func (e *Engine) Planned() (list []httpapi.Link) {
 	v := e.views.current()
 	for _, p := range v.links {
+		if p.Unlisted {
+			continue
+		}
 		status := p.status(v.assigned[p.ID].Broker)
 		if status.Node == "" && status.Reason == "" {
 			status.Reason = "the link waits for a broker"

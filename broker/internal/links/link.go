@@ -27,6 +27,8 @@ type Spec struct {
 	// Finite is set if the link ends by itself, and would repeat work on another broker. Such a link
 	// is never moved only to even out the load.
 	Finite bool
+	// Unlisted hides the link from Engine.Planned and Engine.Statuses.
+	Unlisted bool
 	// OwningSet names the upstream set whose owner a federation link has. If it is "", the link has the
 	// upstream's owner.
 	OwningSet string
@@ -48,6 +50,7 @@ func Plan(s *topology.State) []Spec {
 	var specs []Spec
 	specs = append(specs, planShovels(s)...)
 	specs = append(specs, planFederation(s)...)
+	specs = append(specs, planMoves(s)...)
 	return specs
 }
 
@@ -84,7 +87,10 @@ type Config struct {
 	// Connect opens an AMQP 0-9-1 connection to this broker without a socket. The connection has the
 	// rights of user, whichever login it sends. client is the address that lists of connections show.
 	Connect func(client net.Addr, user string) (net.Conn, error)
-	Logger  *slog.Logger
+	// MoveBatch has a queue's leader move one batch of messages with the rights of user. It also returns
+	// the HTTP status that stands for its error.
+	MoveBatch func(ctx context.Context, user, vhost string, batch httpapi.MoveRequest) (moved httpapi.Moved, status int, err error)
+	Logger    *slog.Logger
 }
 
 // Cluster returns the cluster's name and its id. The id is the number that the server property

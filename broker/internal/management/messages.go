@@ -42,12 +42,21 @@ func (s *Source) Browse(ctx context.Context, user string, queue httpapi.QueueNam
 	return list, part, messagesError(err)
 }
 
-// MoveMessages implements admin.Messages. Like an AMQP client, the user needs permission to read
-// from the queue and to write to the default exchange. The package "messages" checks the exchange and
-// the routing key of each retried message.
+// MoveMessages implements admin.Messages.
 func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messages.Moved, err error) {
-	if _, err := s.readable(m.User, m.Vhost, m.From); err != nil {
+	if err := s.checkMove(m); err != nil {
 		return moved, err
+	}
+	moved, err = s.Messages.Move(ctx, m)
+	return moved, messagesError(err)
+}
+
+// checkMove returns why a move is not allowed, or nil. Like an AMQP client, the user needs permission
+// to read from the queue and to write to the default exchange. The package "messages" checks the
+// exchange and the routing key of each retried message.
+func (s *Source) checkMove(m messages.Move) error {
+	if _, err := s.readable(m.User, m.Vhost, m.From); err != nil {
+		return err
 	}
 	var refusal *amqp.Error
 	s.topology(func(state *topology.State) {
@@ -57,12 +66,11 @@ func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messa
 	})
 	switch {
 	case refusal != nil:
-		return moved, fmt.Errorf("%w: %s", httpapi.ErrForbidden, refusal.Text)
+		return fmt.Errorf("%w: %s", httpapi.ErrForbidden, refusal.Text)
 	case m.To == m.From:
-		return moved, fmt.Errorf("%w: the messages are in queue '%s' already", httpapi.ErrInvalid, m.To)
+		return fmt.Errorf("%w: the messages are in queue '%s' already", httpapi.ErrInvalid, m.To)
 	}
-	moved, err = s.Messages.Move(ctx, m)
-	return moved, messagesError(err)
+	return nil
 }
 
 // messagesError replaces an error that is caused by a change of leader with a clearer error.

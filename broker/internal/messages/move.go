@@ -55,33 +55,21 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if alarm := s.Alarm(); alarm != "" {
 		return done, fmt.Errorf("publishers have to wait: %s", alarm)
 	}
-	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
+	j, err := s.newJob(ctx, move)
+	if err != nil {
 		return done, err
 	}
-	j := &moveJob{Store: s, user: move.User}
-	s.Metadata.View(func(state *topology.State) {
-		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
-	})
-	switch {
-	case j.from == nil:
-		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.From, move.Vhost)
-	case move.To != "" && j.to == nil:
-		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.To, move.Vhost)
-	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
-		return done, errExclusive
-	}
-	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
-		return done, ErrNotHere
-	}
-	ids, err := s.selected(ctx, j.group, j.from, move, &done)
-	if err != nil || len(ids) == 0 {
-		return done, err
-	}
-	if j.claimed, j.term, err = j.group.Claim(ctx, j.from.ID, ids); err != nil || len(j.claimed) == 0 {
+	endTurn, err := s.turns.take(ctx, j.from.ID)
+	if err != nil {
 		return done, err
 	}
 	ended := make(chan result, 1)
-	if !s.Spawn(func() { ended <- j.run() }) {
+	if err = j.claim(ctx, move, &done); err != nil || len(j.claimed) == 0 {
+		endTurn()
+		return done, err
+	}
+	if !s.Spawn(func() { defer endTurn(); ended <- j.run() }) {
+		endTurn()
 		return done, errStops
 	}
 	timeout := time.NewTimer(confirmTime)
@@ -98,6 +86,49 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	case <-ctx.Done():
 		return done, context.Cause(ctx)
 	}
+}
+
+// Bounds checks a move's queues. It returns the id of the source queue, and the id of the last
+// message that the source queue has received; 0 if there was none.
+func (s *Store) Bounds(ctx context.Context, move Move) (entry.QueueID, entry.MessageID, error) {
+	j, err := s.newJob(ctx, move)
+	if err != nil {
+		return 0, 0, err
+	}
+	last, err := j.group.Last(ctx, j.from.ID)
+	return j.from.ID, last, err
+}
+
+// newJob looks up a move's queues, and returns a job without messages.
+func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
+	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
+		return nil, err
+	}
+	j := &moveJob{Store: s, user: move.User}
+	s.Metadata.View(func(state *topology.State) {
+		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
+	})
+	switch {
+	case j.from == nil:
+		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.From, move.Vhost)
+	case move.To != "" && j.to == nil:
+		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.To, move.Vhost)
+	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
+		return nil, errExclusive
+	}
+	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
+		return nil, ErrNotHere
+	}
+	return j, nil
+}
+
+// claim claims the next messages to move.
+func (j *moveJob) claim(ctx context.Context, move Move, done *Moved) error {
+	ids, err := j.selected(ctx, j.group, j.from, move, done)
+	if err == nil && len(ids) > 0 {
+		j.claimed, j.term, err = j.group.Claim(ctx, j.from.ID, ids)
+	}
+	return err
 }
 
 // selected returns the ids of the next messages to move.

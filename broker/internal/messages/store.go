@@ -61,9 +61,12 @@ type Config struct {
 }
 
 // Store browses and moves messages.
-type Store struct{ Config }
+type Store struct {
+	Config
+	turns turns
+}
 
-func New(c Config) *Store { return &Store{c} }
+func New(c Config) *Store { return &Store{Config: c} }
 
 // Message is a browsed message.
 type Message struct {

@@ -1,0 +1,134 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// A move uses no AMQP connection. Its broker asks the source queue's leader for one batch at a time,
+// and stores the position and the counts in the topology after each batch. Another broker can
+// continue from there. If that broker repeats a batch, package messages drops the duplicates.
+
+const (
+	// moveRetryDelay is the pause after a batch has failed for a passing reason.
+	moveRetryDelay = 500 * time.Millisecond
+	// moveResultTime is how long the result of a move stays visible.
+	moveResultTime = 10 * time.Minute
+)
+
+// finalStatuses lists the HTTP statuses of the errors that end a move.
+var finalStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict}
+
+func planMoves(s *topology.State) (specs []Spec) {
+	for _, m := range moveRecords(s) {
+		spec := Spec{
+			ID:    topology.LinkID{Vhost: m.stored.Vhost, Kind: topology.MoveLink, Name: m.stored.Name},
+			Owner: m.stored.Owner, Settings: m.Started.Format(time.RFC3339Nano), ReconnectDelay: moveRetryDelay, Run: runMove,
+			Describe: httpapi.Link{
+				Source: httpapi.LinkEnd{Protocol: "local", Queue: m.Next.Queue}, Destination: httpapi.LinkEnd{Protocol: "local", Queue: m.Next.To},
+			},
+		}
+		if m.HasEnded() { // The link only waits until the result is old. That needs no user's rights.
+			spec.Unlisted, spec.Owner = true, cmp.Or(spec.Owner, topology.Operator)
+		}
+		specs = append(specs, spec)
+	}
+	return specs
+}
+
+// runMove moves batches until the move ends. It then keeps the result for moveResultTime.
+func runMove(ctx context.Context, a *Attempt) error {
+	for ctx.Err() == nil {
+		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
+		var err error
+		switch {
+		case m == nil:
+			return nil
+		case m.HasEnded():
+			if err = base.Sleep(ctx, min(time.Until(m.Ended.Add(moveResultTime)), moveResultTime)); err == nil {
+				// The engine can't delete the parameter if the move's owner was deleted.
+				_, err = a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, ""))
+			}
+		case m.StoppedBy != "":
+			m.end()
+			err = m.save(ctx, a.Config.Metadata)
+		default:
+			err = moveBatch(ctx, a, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// moveBatch moves the next batch and stores the outcome. It returns an error if the batch must be
+// repeated.
+func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
+	if m.Waiting == "" {
+		a.Running(true)
+	}
+	part, status, err := askForBatch(ctx, a, m)
+	switch {
+	case err == nil:
+		a.Running(true)
+		a.Passed(part.Moved)
+		return updateMove(ctx, a, m, func(m *moveRecord) {
+			m.Moved, m.WithoutQueue, m.Refused, m.Waiting = m.Moved+part.Moved, m.WithoutQueue+part.WithoutQueue, m.Refused+part.Refused, ""
+			if part.Next != nil {
+				m.Next.After = *part.Next
+			} else {
+				m.StoppedBy = "" // The request to stop came too late.
+				m.end()
+			}
+		})
+	case ctx.Err() != nil:
+		return err
+	case slices.Contains(finalStatuses, status):
+		a.Config.Logger.Warn("a move has failed", "name", a.ID.Name, "vhost", a.ID.Vhost, "queue", m.Next.Queue, "err", err)
+		return updateMove(ctx, a, m, func(m *moveRecord) {
+			m.Error, m.ErrorStatus = err.Error(), status
+			m.end()
+		})
+	}
+	return cmp.Or(updateMove(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), err)
+}
+
+// askForBatch has the results of Config.MoveBatch.
+func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (httpapi.Moved, int, error) {
+	var exists bool
+	a.Config.Metadata.View(func(s *topology.State) {
+		q := s.Queue(a.ID.Vhost, m.Next.Queue)
+		exists = q != nil && q.ID == m.QueueID
+	})
+	if !exists {
+		return httpapi.Moved{}, http.StatusNotFound, fmt.Errorf("queue '%s' was deleted", m.Next.Queue)
+	}
+	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, m.Next)
+}
+
+// updateMove stores the outcome of the batch that started from the record "before". A user may stop
+// the move at the same time, so updateMove tries until the outcome is stored. It drops the outcome if
+// another broker has continued the move.
+func updateMove(ctx context.Context, a *Attempt, before *moveRecord, change func(*moveRecord)) error {
+	for {
+		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
+		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) {
+			return nil
+		}
+		if change(m); m.value() == m.stored.Value {
+			return nil
+		}
+		if err := m.save(ctx, a.Config.Metadata); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/broker/internal/messages"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// checkRunsMoves returns why the cluster can't run moves, or nil. Below topology.LinkLevel the error
+// is ErrNotFound. Brokers of older releases answer 404 too, so clients need only one fallback.
+func (s *Source) checkRunsMoves() error {
+	if err := s.Opened(); err != nil {
+		return err
+	}
+	if s.Metadata.FormatLevel() < topology.LinkLevel {
+		return fmt.Errorf("%w: %w", httpapi.ErrNotFound, links.ErrOldBrokers)
+	}
+	return nil
+}
+
+// StartMove implements admin.Messages.
+func (s *Source) StartMove(ctx context.Context, name string, m messages.Move) (httpapi.Move, error) {
+	if err := cmp.Or(s.checkRunsMoves(), s.checkMove(m)); err != nil {
+		return httpapi.Move{}, err
+	}
+	queue, last, err := s.Messages.Bounds(ctx, m)
+	if err != nil {
+		return httpapi.Move{}, messagesError(err)
+	}
+	if m.Until > 0 {
+		last = min(last, m.Until)
+	}
+	request := httpapi.MoveRequest{
+		Queue: m.From, To: m.To, Match: m.Match, After: strconv.FormatUint(uint64(m.After), 10), Until: strconv.FormatUint(uint64(last), 10),
+	}
+	for _, id := range m.IDs {
+		request.IDs = append(request.IDs, strconv.FormatUint(uint64(id), 10))
+	}
+	owner := cmp.Or(m.User, topology.Operator)
+	return links.StartMove(ctx, s.Metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
+}
+
+// Moves implements admin.Messages.
+func (s *Source) Moves(ctx context.Context, user string, fresh bool) (moves []httpapi.Move, err error) {
+	if err = s.checkRunsMoves(); err == nil && fresh {
+		err = s.Metadata.CatchUp(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.topology(func(state *topology.State) {
+		moves = slices.DeleteFunc(links.Moves(state), func(m httpapi.Move) bool {
+			return user != "" && state.CheckAccess(user, m.Vhost, topology.Read, topology.QueueKind, m.Queue) != nil
+		})
+	})
+	return moves, nil
+}
+
+// StopMove implements admin.Messages.
+func (s *Source) StopMove(ctx context.Context, vhost, name, user string) (httpapi.Move, error) {
+	if err := s.notServing(); err != nil {
+		return httpapi.Move{}, err
+	}
+	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, topology.Operator))
+}

@@ -1,0 +1,38 @@
+package messages
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// turns lets one job at a time move messages out of a queue. A job skips the messages that another
+// job has claimed. Without turns, a repeated request would skip the batch that its first try still
+// has in flight, and would report success even if that batch failed later.
+type turns struct {
+	busy sync.Map // from entry.QueueID to a channel that is closed when the turn ends
+}
+
+// take waits for a queue's turn, for up to confirmTime. The caller must call end once.
+func (t *turns) take(ctx context.Context, q entry.QueueID) (end func(), err error) {
+	timeout := time.NewTimer(confirmTime)
+	defer timeout.Stop()
+	for mine := make(chan struct{}); ; {
+		other, isBusy := t.busy.LoadOrStore(q, mine)
+		if !isBusy {
+			return func() {
+				t.busy.Delete(q)
+				close(mine)
+			}, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-timeout.C:
+			return nil, errUnconfirmed
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
