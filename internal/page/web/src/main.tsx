@@ -12,6 +12,7 @@ import { Admin, isAdmin } from "./views/admin";
 import { advice, Cluster } from "./views/cluster";
 import { Connection, Connections } from "./views/connections";
 import { Exchange, Exchanges } from "./views/exchanges";
+import { Links } from "./views/links";
 import { Queue } from "./views/queue";
 import { Queues } from "./views/queues";
 
@@ -32,6 +33,11 @@ function Shown({ route }: { route: Route }) {
       );
     case "exchanges":
       return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
+    case "links":
+    case "shovels":
+    case "dynamic-shovels":
+    case "federation":
+      return <Links route={route} />;
     case "cluster":
     case "nodes":
       return <Cluster />;
@@ -108,6 +114,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["queues", "Queues", here === "queues"],
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
     ["exchanges", "Exchanges", here === "exchanges"],
+    ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
   ];
   if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);
   pages.push([rights.administrates ? "users" : "policies", "Admin", isAdmin(here)]);

@@ -185,6 +185,51 @@ export interface Moved {
   until: string;
 }
 
+export interface Move {
+  vhost: string;
+  name: string;
+  queue: string;
+  to?: string;
+  match?: string;
+  owner: string;
+  state: "running" | "stopping" | "finished" | "stopped" | "failed";
+  started: string;
+  ended?: string;
+  moved: number;
+  without_queue: number;
+  refused: number;
+  waiting?: string;
+  stopped_by?: string;
+  error?: string;
+}
+
+export interface LinkEnd {
+  uri?: string;
+  queue?: string;
+  exchange?: string;
+  routing_key?: string;
+  address?: string;
+}
+
+export interface Link {
+  vhost: string;
+  kind: string;
+  name: string;
+  upstream?: string;
+  node: string;
+  owner: string;
+  state: string;
+  reason?: string;
+  since?: string;
+  last_error?: string;
+  last_error_at?: string;
+  passed: number;
+  rate: number;
+  exactly_once: boolean;
+  source: LinkEnd;
+  destination: LinkEnd;
+}
+
 export interface Overview {
   cluster_name: string;
   product_version: string;

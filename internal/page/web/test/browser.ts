@@ -20,11 +20,11 @@ export const program =
 export const open = (): Promise<Browser> =>
   chromium.launch({ executablePath: program, args: ["--disable-background-networking", "--disable-component-update"] });
 
-/** api makes a request as an administrator. */
-export async function api<T = unknown>(method: string, path: string, body?: unknown): Promise<T> {
+/** api makes a request as an administrator, or with the given "user:password". */
+export async function api<T = unknown>(method: string, path: string, body?: unknown, as = "guest:guest"): Promise<T> {
   const answer = await fetch(`${url}/api/${path}`, {
     method,
-    headers: { Authorization: `Basic ${btoa("guest:guest")}` },
+    headers: { Authorization: `Basic ${btoa(as)}` },
     body: body === undefined ? undefined : JSON.stringify(body),
   });
   const text = await answer.text();

@@ -131,6 +131,97 @@ test("dead letters are moved to their original queues", options, async () => {
   assert.deepEqual([await count("jobs"), await count("dead")], [3, 0]);
 });
 
+/** holdMoves raises or ends a disk alarm, which holds up all moves. */
+const holdMoves = (hold: boolean) => api("PUT", "broker/settings", { disk_free_limit: { bytes: hold ? 2 ** 52 : 1 } });
+
+test("a move goes on without its tab, and another user can stop it", options, async (t) => {
+  for (const name of ["slow", "slow.to"]) await declare(name);
+  await publish("slow", "one", "two");
+  await api("PUT", "users/colleague", { password: "colleague", tags: "management" });
+  await api("PUT", "permissions/%2F/colleague", { configure: "^$", write: "^$", read: "^slow$" });
+  await holdMoves(true);
+  t.after(() => holdMoves(false));
+  const moveAndLeave = async () => {
+    const page = await start("#/queues/%2F/slow");
+    await page.getByRole("button", { name: "Retry or move…" }).click();
+    await page.getByLabel("Target").selectOption("queue");
+    await page.getByLabel("Queue", { exact: true }).fill("slow.to");
+    await page.getByRole("button", { name: "Move", exact: true }).click();
+    await page.getByRole("dialog").getByText("Waiting: publishers have to wait").waitFor();
+    return page;
+  };
+  const first = await moveAndLeave();
+  await first.getByRole("dialog").getByRole("button", { name: "Stop" }).click();
+  await first.getByText("Stopped: the remaining messages were not moved.").waitFor();
+  await first.getByRole("button", { name: "Move", exact: true }).click();
+  await first.getByText("The move goes on if you close this dialog or the tab.").waitFor();
+  await context.close();
+
+  let page = await start("#/queues/%2F/slow", "colleague", "colleague");
+  await page.getByRole("button", { name: "Stop the move from slow" }).click();
+  await page.getByText("Stopped by colleague.").waitFor();
+  await context.close();
+
+  await moveAndLeave();
+  await context.close();
+  await holdMoves(false);
+  page = await start("#/links");
+  const ended = page.getByRole("table", { name: "Moves that have ended" }).getByRole("row");
+  await ended.filter({ hasText: "slow.to" }).getByText("2 messages moved.").waitFor();
+  assert.deepEqual([await count("slow"), await count("slow.to")], [0, 2]);
+});
+
+test("with an older broker, the page moves messages in batches", options, async () => {
+  for (const name of ["older", "older.to"]) await declare(name);
+  await publish("older", "one", "two");
+  const page = await start("#/queues/%2F/older");
+  await page.route("**/api/moves/**", (route) => route.fulfill({ status: 404, json: { reason: "Not Found" } }));
+  await page.getByRole("button", { name: "Retry or move…" }).click();
+  await page.getByLabel("Target").selectOption("queue");
+  await page.getByLabel("Queue", { exact: true }).fill("older.to");
+  await page.getByRole("button", { name: "Move", exact: true }).click();
+  await page.getByText("2 messages moved to older.to. That was all.").waitFor();
+  assert.deepEqual(await api("GET", "moves?queue=older"), []);
+});
+
+/** shovel puts a shovel between two queues of the broker under test. */
+async function shovel(name: string, more: Record<string, unknown> = {}, as?: string): Promise<void> {
+  const value = { "src-uri": "amqp://", "src-queue": "link.from", "dest-uri": "amqp://", "dest-queue": "link.to" };
+  await api("PUT", `parameters/shovel/%2F/${encodeURIComponent(name)}`, { value: { ...value, ...more } }, as);
+}
+
+test("links that are down say why, and can be started, restarted and deleted", options, async () => {
+  const markup = "<img src=x onerror=alert(2)>";
+  await api("PUT", "users/leaver", { password: "leaver", tags: "policymaker" });
+  await api("PUT", "permissions/%2F/leaver", { configure: ".*", write: ".*", read: ".*" });
+  await shovel("orphan", {}, "leaver:leaver");
+  await api("DELETE", "users/leaver");
+  await shovel(markup, { "src-queue": "<b>absent</b>", "src-predeclared": true });
+  const page = await start();
+  const attention = page.getByRole("region", { name: "Needs attention" });
+  await attention.getByText("the link has no owner").waitFor();
+  await attention.getByRole("link").click();
+  const row = (name: string) => page.getByRole("table", { name: "Links" }).getByRole("row").filter({ hasText: name });
+  await row(markup).locator(".failure").getByText("<b>absent</b>").waitFor();
+  await page.getByRole("checkbox", { name: "Needs attention" }).click();
+  await page.getByRole("button", { name: "Start orphan", exact: true }).click();
+  await row("orphan").getByText("running", { exact: true }).waitFor();
+  await row("orphan").getByText("from queue link.from").waitFor();
+  await row("orphan").getByText(" once").waitFor();
+  const since = async () =>
+    (await api<{ name: string; since: string }[]>("GET", "links")).find((l) => l.name === "orphan")?.since;
+  const before = await since();
+  await page.getByRole("button", { name: "Restart orphan" }).click();
+  await page.getByText("“orphan” restarts.").waitFor();
+  assert.notEqual(await since(), before);
+  for (const name of [markup, "orphan"]) {
+    await page.getByRole("button", { name: `Delete ${name}` }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    await closed(page);
+  }
+  await page.getByText("There are no links.").waitFor();
+});
+
 test("purging and deleting several queues warns of lost messages", options, async () => {
   for (const name of ["old.1", "old.2"]) {
     await declare(name);
@@ -241,6 +332,7 @@ const views = [
   "consumers",
   "exchanges",
   "exchanges/%2F/amq.topic",
+  "links",
   "cluster",
   "users",
   "vhosts",
@@ -251,6 +343,8 @@ const views = [
 test("the views support screen readers and fit a phone", options, async () => {
   await declare("shown", { "x-max-length": 5 });
   await publish("shown", "m");
+  await shovel("shown");
+  await shovel("shown.down", { "src-queue": "absent".repeat(20), "src-predeclared": true });
   await api("POST", "bindings/%2F/e/amq.topic/q/shown", { routing_key: "#" });
   for (const colorScheme of ["light", "dark"] as const) {
     const page = await start("", "guest", "guest", { colorScheme });

@@ -1,13 +1,14 @@
-import { useEffect, useRef, useState } from "preact/hooks";
-import { at, call, Failure } from "../api";
+import { useState } from "preact/hooks";
+import { at, call } from "../api";
 import { useApp } from "../app";
 import { age, count, exchangeName, moment, plural, size } from "../format";
 import { indent } from "../json";
-import type { Browsed, Message, Moved, Queue, Table } from "../types";
-import { Arguments, Badge, Choice, Dialog, Empty, Failed, Field, List, Section, useAction } from "../ui";
+import type { Browsed, Message, Queue, Table } from "../types";
+import { Arguments, Badge, Empty, Failed, List, Section, useAction } from "../ui";
+import { MoveDialog } from "./move";
 
 /** Messages shows a queue's messages without consuming them. */
-export function Messages({ queue }: { queue: Queue }) {
+export function Messages({ queue, moved }: { queue: Queue; moved: () => void }) {
   const { rights } = useApp();
   const [match, setMatch] = useState("");
   const [found, set] = useState<{ messages: Message[]; looked: number; next: string | null; match: string }>();
@@ -119,7 +120,7 @@ export function Messages({ queue }: { queue: Queue }) {
         </>
       )}
       {moving && (
-        <Move
+        <MoveDialog
           queue={queue}
           ids={[...selected]}
           dead={
@@ -128,6 +129,7 @@ export function Messages({ queue }: { queue: Queue }) {
           match={match}
           close={() => {
             move(false);
+            moved();
             if (found) load(true);
           }}
         />
@@ -293,140 +295,5 @@ function Body({ message: m, whole }: { message: Message; whole: () => Promise<vo
         </small>
       )}
     </div>
-  );
-}
-
-/** Move moves messages to other queues in batches, until all are moved or the user stops it. */
-function Move({
-  queue,
-  ids,
-  match,
-  dead,
-  close,
-}: {
-  queue: Queue;
-  ids: string[];
-  match: string;
-  dead: boolean; // the queue is known to hold dead letters
-  close: () => void;
-}) {
-  const [which, setWhich] = useState(ids.length > 0 ? "selected" : match ? "match" : "all");
-  const [where, setWhere] = useState(dead ? "back" : "queue");
-  const [to, setTo] = useState("");
-  const [done, setDone] = useState<{ moved: number; stay: number; full: number; ended: boolean }>();
-  const [waiting, wait] = useState("");
-  const { busy, failure, run } = useAction();
-  const stopped = useRef(false);
-  useEffect(() => {
-    stopped.current = false;
-    return () => {
-      stopped.current = true;
-    };
-  }, []);
-  const path = `${at`queues/${queue.vhost}/${queue.name}/messages`}/${where === "back" ? "retry" : "move"}`;
-  /** patiently retries while the queue has no leader or the broker does not respond. */
-  const patiently = async (ask: () => Promise<Moved>): Promise<Moved> => {
-    for (let tries = 0; ; tries++) {
-      try {
-        return await ask();
-      } catch (e) {
-        const mayPass = e instanceof Failure && (e.status === 0 || e.status === 503);
-        if (!mayPass || tries === 30 || stopped.current) throw e;
-        wait(e.message);
-        await new Promise((next) => setTimeout(next, 1000));
-      } finally {
-        if (tries > 0) wait("");
-      }
-    }
-  };
-  const go = () =>
-    run(async () => {
-      stopped.current = false;
-      const sum = { moved: 0, stay: 0, full: 0, ended: false };
-      const request: Record<string, unknown> = { to: where === "back" ? "" : to };
-      if (which === "selected") request.ids = ids;
-      if (which === "match") request.match = match;
-      for (let next: string | null = "0"; next !== null && !stopped.current; ) {
-        const after: string = next;
-        const part: Moved = await patiently(() => call<Moved>("POST", path, { ...request, after }));
-        sum.moved += part.moved;
-        sum.stay += part.without_queue;
-        sum.full += part.refused;
-        request.until = part.until;
-        next = part.next;
-        setDone({ ...sum, ended: next === null });
-      }
-    });
-  return (
-    <Dialog title="Move messages to another queue" close={close} busy={busy}>
-      <form
-        onSubmit={(e) => {
-          e.preventDefault();
-          go();
-        }}
-      >
-        <Choice
-          label="Messages to move"
-          value={which}
-          set={setWhich}
-          options={[
-            ...(ids.length > 0
-              ? [["selected", `The selected ${plural(ids.length, "message")}`] as [string, string]]
-              : []),
-            ...(match ? [["match", `Those with “${match}”`] as [string, string]] : []),
-            ["all", `All that are ready (${count(queue.messages_ready)})`],
-          ]}
-        />
-        <Choice
-          label="Target"
-          value={where}
-          set={setWhere}
-          options={[
-            ["back", "Back to the queue that last dead-lettered each message"],
-            ["queue", "To one queue"],
-          ]}
-        />
-        {where === "queue" && <Field label="Queue" value={to} set={setTo} required />}
-        <p class="muted">
-          No message is lost or duplicated, even after a failure. Messages without a target queue stay here.
-        </p>
-        {done && (
-          <p role="status">
-            <b>
-              {which === "selected" && done.ended && done.moved < ids.length
-                ? `${count(done.moved)} of ${plural(ids.length, "message")}`
-                : plural(done.moved, "message")}{" "}
-              moved{where === "queue" && ` to ${to}`}.
-            </b>
-            {done.stay > 0 && ` ${plural(done.stay, "message")} had no queue to go to and stayed.`}
-            {done.full > 0 && ` ${plural(done.full, "message")} did not fit into a full queue.`}
-            {done.ended && " That was all."}
-            {!done.ended && !busy && " Stopped: the remaining messages were not moved."}
-          </p>
-        )}
-        {waiting && busy && <p role="status">Waiting: {waiting}</p>}
-        <Failed why={failure} />
-        <footer>
-          <button type="button" disabled={busy} onClick={close}>
-            {done ? "Close" : "Cancel"}
-          </button>
-          {busy ? (
-            <button
-              type="button"
-              class="danger"
-              onClick={() => {
-                stopped.current = true;
-              }}
-            >
-              Stop
-            </button>
-          ) : (
-            <button type="submit" class="main">
-              {where === "back" ? "Retry" : "Move"}
-            </button>
-          )}
-        </footer>
-      </form>
-    </Dialog>
   );
 }

@@ -5,9 +5,10 @@ import { Chart, type Line } from "../chart";
 import { age, count, duration, plural, rate, size } from "../format";
 import { usePoll } from "../poll";
 import { link, type Route } from "../route";
-import type { Binding, ChannelDetails, Cluster, Consumer, Details, Holder, Queue as QueueInfo } from "../types";
+import type { Binding, ChannelDetails, Cluster, Consumer, Details, Holder, Move, Queue as QueueInfo } from "../types";
 import { Arguments, Badge, type Column, Empty, List, Loaded, Section, Table } from "../ui";
 import { Messages } from "./messages";
+import { Moves } from "./moves";
 import { bindingText } from "./picture";
 import { Publish } from "./publish";
 import { Reasons, RemoveQueues } from "./queues";
@@ -40,6 +41,7 @@ export function Queue({ route: { path } }: { route: Route }) {
   const wanted = `lengths_age=${span}&lengths_incr=${step}&msg_rates_age=${span}&msg_rates_incr=${step}`;
   const queue = usePoll<QueueInfo>(`${at`queues/${vhost}/${name}`}?${wanted}`);
   const may = (action: "read" | "write" | "configure") => rights.may(action, vhost, name);
+  const moves = usePoll<Move[]>(`${at`moves/${vhost}`}?${new URLSearchParams({ queue: name })}`);
   return (
     <>
       <nav aria-label="You are here" class="crumbs">
@@ -104,8 +106,9 @@ export function Queue({ route: { path } }: { route: Route }) {
                 ]}
               />
             </div>
+            <Moves poll={moves} />
             {may("read") ? (
-              <Messages queue={q} />
+              <Messages queue={q} moved={moves.again} />
             ) : (
               <Section title="Messages">
                 <Empty title="You may not read from this queue." />

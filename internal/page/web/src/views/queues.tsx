@@ -18,6 +18,7 @@ import {
   type Tone,
   tableOf,
 } from "../ui";
+import { LinksDown } from "./links";
 import { NameFilter, Paged, usePages } from "./paged";
 
 export const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
@@ -111,6 +112,7 @@ export function Queues({ route: { query } }: { route: Route }) {
   return (
     <>
       <Totals />
+      <LinksDown />
       <div class="bar">
         <h1>Queues</h1>
         <NameFilter query={query} />

@@ -1,0 +1,206 @@
+import { useState } from "preact/hooks";
+import { at, call } from "../api";
+import { useApp } from "../app";
+import { count, exchangeName, moment, plural, rate } from "../format";
+import { usePoll } from "../poll";
+import { amend, link, type Route } from "../route";
+import type { Link, LinkEnd, Move } from "../types";
+import { Badge, Check, type Column, Empty, Loaded, Pager, Section, Table } from "../ui";
+import { type Removal, Remove } from "./listed";
+import { Moves, Request, StopMove } from "./moves";
+
+const pageSize = 50;
+
+const kinds: Record<string, string> = { exchange: "federated exchange", queue: "federated queue" };
+
+const isDown = (l: Link): boolean => l.state !== "running" && l.state !== "starting";
+
+const keyOf = (l: Link): string => JSON.stringify([l.vhost, l.kind, l.name, l.upstream]);
+
+const titleOf = (l: Link): string => (l.upstream ? `${l.name} from ${l.upstream}` : l.name);
+
+/** endText describes one end of a link. The fallback stands for an end that names no queue and no exchange. */
+function endText(end: LinkEnd, vhost: string, fallback: string): string {
+  let what = fallback;
+  if (end.address) what = `address ${end.address}`;
+  else if (end.exchange !== undefined) what = `exchange ${exchangeName(end.exchange)}`;
+  else if (end.queue) what = `queue ${end.queue}`;
+  const key = end.routing_key ? ` with key ${end.routing_key}` : "";
+  // A URI without a host stands for this cluster. It matters only if it names another virtual host.
+  const local = /^amqps?:\/\/(?:\/(.*))?$/.exec(end.uri ?? "amqp://");
+  const here = local && (local[1] === undefined || local[1] === encodeURIComponent(vhost));
+  return `${what}${key}${here ? "" : ` at ${end.uri}`}`;
+}
+
+const Name = ({ of: l }: { of: Link }) => (
+  <span class="name">
+    <b>{titleOf(l)}</b>
+    {l.vhost !== "/" && <span class="muted">in {l.vhost}</span>}
+    <Badge>{kinds[l.kind] ?? l.kind}</Badge>
+  </span>
+);
+
+function State({ of: l }: { of: Link }) {
+  const running = l.state === "running";
+  return (
+    <span class="stack">
+      <span class="badges">
+        <Badge tone={running ? "good" : isDown(l) ? "bad" : "warn"} title={l.since && `since ${moment(l.since)}`}>
+          {l.state}
+        </Badge>
+        {running && <Badge>{l.exactly_once ? "exactly once" : "at least once"}</Badge>}
+      </span>
+      {l.reason && <span class={isDown(l) ? "failure" : "muted"}>{l.reason}</span>}
+      {l.last_error && l.last_error !== l.reason && (
+        <span class="muted">
+          Last error{l.last_error_at && `, ${moment(l.last_error_at)}`}: {l.last_error}
+        </span>
+      )}
+    </span>
+  );
+}
+
+function Actions({ of: l, remove, done }: { of: Link; remove: (r: Removal) => void; done: () => void }) {
+  const { rights } = useApp();
+  const verb = l.owner ? "Restart" : "Start";
+  const mayRestart = rights.makesPolicies || l.owner === rights.user.name;
+  const source = l.source.queue ?? "";
+  const upstream = l.upstream ? `?${new URLSearchParams({ upstream: l.upstream })}` : "";
+  return (
+    <span class="actions">
+      {(l.owner ? mayRestart && l.kind !== "move" : rights.administrates) && (
+        <Request
+          text={verb}
+          label={`${verb} ${titleOf(l)}`}
+          send={() => call("POST", at`links/${l.vhost}/${l.kind}/${l.name}/restart` + upstream)}
+          said={l.owner ? `“${titleOf(l)}” restarts.` : `“${titleOf(l)}” starts, with your rights.`}
+          done={done}
+        />
+      )}
+      {l.kind === "move" && (rights.administrates || rights.may("read", l.vhost, source)) && (
+        <StopMove move={{ ...l, queue: source }} done={done} />
+      )}
+      {l.kind === "shovel" && rights.makesPolicies && (
+        <button
+          type="button"
+          class="link"
+          aria-label={`Delete ${l.name}`}
+          onClick={() =>
+            remove({
+              title: `Delete shovel “${l.name}”?`,
+              text: "The shovel stops. Messages that it has not passed on stay in the source queue.",
+              path: at`parameters/shovel/${l.vhost}/${l.name}`,
+            })
+          }
+        >
+          Delete
+        </button>
+      )}
+    </span>
+  );
+}
+
+const columns: Column<Link>[] = [
+  {
+    title: "Link",
+    cell: (l) => (
+      <span class="stack">
+        <Name of={l} />
+        <span>
+          <span class="muted">from</span> {endText(l.source, l.vhost, "its source")}
+        </span>
+        <span>
+          <span class="muted">to</span>{" "}
+          {endText(l.destination, l.vhost, l.kind === "move" ? "the original queues" : "each message's own exchange")}
+        </span>
+      </span>
+    ),
+  },
+  { title: "State", cell: (l) => <State of={l} /> },
+  { title: "Rate", number: true, wide: true, cell: (l) => rate(l.state === "running" ? l.rate : undefined) },
+  { title: "Passed", number: true, wide: true, cell: (l) => count(l.passed) },
+  { title: "Broker", wide: true, cell: (l) => l.node || "–" },
+  { title: "User", wide: true, cell: (l) => l.owner || "–" },
+];
+
+/** Links lists shovels, federation links and moves, those that are down first. */
+export function Links({ route: { query } }: { route: Route }) {
+  const links = usePoll<Link[]>("links");
+  const moves = usePoll<Move[]>("moves");
+  const [removal, remove] = useState<Removal>();
+  const onlyDown = query.get("attention") === "true";
+  const again = () => {
+    links.again();
+    moves.again();
+  };
+  const actions: Column<Link> = { title: "Actions", cell: (l) => <Actions of={l} remove={remove} done={again} /> };
+  const list = (all: Link[]) => {
+    const rows = [...all.filter(isDown), ...(onlyDown ? [] : all.filter((l) => !isDown(l)))];
+    if (all.length > 0 && rows.length === 0) return <Empty title="No link needs attention." />;
+    if (rows.length === 0) {
+      return (
+        <Empty title="There are no links.">
+          Shovels and federation pass messages between queues and clusters. To make one:{" "}
+          <code>mirrormq shovel add</code>
+        </Empty>
+      );
+    }
+    const pages = Math.ceil(rows.length / pageSize);
+    const page = Math.min(Math.max(Math.floor(Number(query.get("page"))) || 1, 1), pages);
+    const shown = rows.slice((page - 1) * pageSize, page * pageSize);
+    return (
+      <>
+        <div class="links">
+          <Table label="Links" columns={[...columns, actions]} rows={shown} rowKey={keyOf} />
+        </div>
+        <div class="bar">
+          <span class="muted">{plural(rows.length, "link")}</span>
+          <span class="space" />
+          <Pager page={page} pages={pages} go={(to) => amend({ page: String(to) }, true)} />
+        </div>
+      </>
+    );
+  };
+  return (
+    <>
+      <div class="bar">
+        <h1>Links</h1>
+        <Check
+          label="Needs attention"
+          value={onlyDown}
+          set={(on) => amend({ attention: on ? "true" : "", page: "" }, true)}
+        />
+      </div>
+      <Loaded poll={links}>{list}</Loaded>
+      <Moves poll={moves} title="Moves that have ended" only={(m) => !!m.ended} />
+      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+    </>
+  );
+}
+
+/** LinksDown shows the first few links that are down. It shows nothing if all links work. */
+export function LinksDown() {
+  const down = usePoll<Link[]>("links", 10_000).data?.filter(isDown) ?? [];
+  if (down.length === 0) return null;
+  return (
+    <Section
+      title="Needs attention"
+      actions={
+        <a href={link(["links"], { attention: "true" })}>
+          {plural(down.length, "link")} {down.length === 1 ? "is" : "are"} down
+        </a>
+      }
+    >
+      <ul class="places">
+        {down.slice(0, 3).map((l) => (
+          <li key={keyOf(l)}>
+            <span class="stack">
+              <Name of={l} />
+              <span class="failure">{l.reason || l.state}</span>
+            </span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}

@@ -1,0 +1,190 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import { at, call, Failure } from "../api";
+import { count, plural } from "../format";
+import type { Move, Moved, Queue } from "../types";
+import { Choice, Dialog, Failed, Field, useAction } from "../ui";
+import { leftBehind, movePath } from "./moves";
+
+type Progress = Pick<Move, "moved" | "without_queue" | "refused" | "state">;
+
+interface Wanted {
+  to: string;
+  ids?: string[];
+  match?: string;
+}
+
+const pause = (ms: number) => new Promise((next) => setTimeout(next, ms));
+
+/** newName returns a name for a move. The page chooses it, so that a repeated request starts no second move. */
+const newName = (): string =>
+  Array.from(crypto.getRandomValues(new Uint8Array(6)), (b) => b.toString(16).padStart(2, "0")).join("");
+
+/** useMove starts a move and follows it for as long as the component is mounted. */
+function useMove(queue: Queue) {
+  const [progress, setProgress] = useState<Progress>();
+  const [waiting, wait] = useState("");
+  const [detached, detach] = useState(false); // the cluster runs the move, so the page may leave
+  const control = useRef({ stop: false, gone: false }).current;
+  useEffect(
+    () => () => {
+      control.gone = true;
+    },
+    [control],
+  );
+
+  /** patiently retries while the queue has no leader or the broker does not respond. */
+  const patiently = async <T,>(method: string, path: string, body?: unknown): Promise<T> => {
+    for (let tries = 0; ; tries++) {
+      try {
+        const answer = await call<T>(method, path, body);
+        wait("");
+        return answer;
+      } catch (e) {
+        const mayPass = e instanceof Failure && (e.status === 0 || e.status === 503);
+        if (!mayPass || tries === 30 || control.gone || (control.stop && method === "POST")) throw e;
+        wait(e.message);
+        await pause(1000);
+      }
+    }
+  };
+
+  const follow = async (first: Move) => {
+    detach(true);
+    let move = first;
+    for (let round = 1; !move.ended && !control.gone; round++) {
+      setProgress(move);
+      wait(move.waiting ?? "");
+      await pause(Math.min(100 * round, 1000));
+      move = await patiently<Move>(control.stop && !move.stopped_by ? "DELETE" : "GET", movePath(move));
+    }
+    if (control.stop && !move.ended) await call("DELETE", movePath(move)); // The dialog was closed right after Stop.
+    setProgress(move);
+    if (move.error) throw new Error(move.error);
+  };
+
+  /** inBatches moves the messages with one request for each batch, for a cluster that runs no moves. */
+  const inBatches = async (wanted: Wanted) => {
+    const path = `${at`queues/${queue.vhost}/${queue.name}/messages`}/${wanted.to === "" ? "retry" : "move"}`;
+    const sum = { moved: 0, without_queue: 0, refused: 0 };
+    let position: { after: string | null; until?: string } = { after: "0" };
+    while (position.after !== null && !control.stop && !control.gone) {
+      const part: Moved = await patiently<Moved>("POST", path, { ...wanted, ...position });
+      sum.moved += part.moved;
+      sum.without_queue += part.without_queue;
+      sum.refused += part.refused;
+      position = { after: part.next, until: part.until };
+      setProgress({ ...sum, state: part.next === null ? "finished" : control.stop ? "stopped" : "running" });
+    }
+  };
+
+  const start = async (wanted: Wanted) => {
+    control.stop = false;
+    detach(false);
+    setProgress(undefined);
+    const path = movePath({ vhost: queue.vhost, name: newName() });
+    const move = await patiently<Move>("PUT", path, { ...wanted, queue: queue.name }).catch((e) => {
+      if (!(e instanceof Failure && e.status === 404)) throw e; // If a queue is missing, the first batch says so.
+    });
+    await (move ? follow(move) : inBatches(wanted));
+  };
+  const stop = () => {
+    control.stop = true;
+  };
+  return { progress, waiting, detached, start, stop };
+}
+
+/** MoveDialog moves messages to other queues. */
+export function MoveDialog({
+  queue,
+  ids,
+  match,
+  dead,
+  close,
+}: {
+  queue: Queue;
+  ids: string[];
+  match: string;
+  dead: boolean; // the queue is known to hold dead letters
+  close: () => void;
+}) {
+  const [which, setWhich] = useState(ids.length > 0 ? "selected" : match ? "match" : "all");
+  const [where, setWhere] = useState(dead ? "back" : "queue");
+  const [to, setTo] = useState("");
+  const { busy, failure, run } = useAction();
+  const { progress: done, waiting, detached, start, stop } = useMove(queue);
+  const finished = done?.state === "finished";
+  return (
+    <Dialog title="Move messages to another queue" close={close} busy={busy && !detached}>
+      <form
+        onSubmit={(e) => {
+          e.preventDefault();
+          if (busy) return;
+          run(() =>
+            start({
+              to: where === "back" ? "" : to,
+              ids: which === "selected" ? ids : undefined,
+              match: which === "match" ? match : undefined,
+            }),
+          );
+        }}
+      >
+        <Choice
+          label="Messages to move"
+          value={which}
+          set={setWhich}
+          options={[
+            ...(ids.length > 0
+              ? [["selected", `The selected ${plural(ids.length, "message")}`] as [string, string]]
+              : []),
+            ...(match ? [["match", `Those with “${match}”`] as [string, string]] : []),
+            ["all", `All that are ready (${count(queue.messages_ready)})`],
+          ]}
+        />
+        <Choice
+          label="Target"
+          value={where}
+          set={setWhere}
+          options={[
+            ["back", "Back to the queue that last dead-lettered each message"],
+            ["queue", "To one queue"],
+          ]}
+        />
+        {where === "queue" && <Field label="Queue" value={to} set={setTo} required />}
+        <p class="muted">
+          No message is lost or duplicated, even after a failure. Messages without a target queue stay here.
+        </p>
+        {done && (
+          <p role="status">
+            <b>
+              {which === "selected" && finished && done.moved < ids.length
+                ? `${count(done.moved)} of ${plural(ids.length, "message")}`
+                : plural(done.moved, "message")}{" "}
+              moved{where === "queue" && ` to ${to}`}.
+            </b>
+            {leftBehind(done)}
+            {finished && " That was all."}
+            {(done.state === "stopped" || (!finished && !busy && !detached)) &&
+              " Stopped: the remaining messages were not moved."}
+            {detached && done.state === "running" && " The move goes on if you close this dialog or the tab."}
+          </p>
+        )}
+        {waiting && busy && <p role="status">Waiting: {waiting}</p>}
+        <Failed why={failure} />
+        <footer>
+          <button type="button" disabled={busy && !detached} onClick={close}>
+            {done ? "Close" : "Cancel"}
+          </button>
+          {busy ? (
+            <button key="stop" type="button" class="danger" onClick={stop}>
+              Stop
+            </button>
+          ) : (
+            <button key="start" type="submit" class="main">
+              {where === "back" ? "Retry" : "Move"}
+            </button>
+          )}
+        </footer>
+      </form>
+    </Dialog>
+  );
+}

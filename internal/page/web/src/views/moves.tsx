@@ -1,0 +1,123 @@
+import { at, call } from "../api";
+import { useApp } from "../app";
+import { moment, plural } from "../format";
+import type { Poll } from "../poll";
+import { link } from "../route";
+import type { Move } from "../types";
+import { Badge, type Column, Section, Table, type Tone } from "../ui";
+
+export const movePath = (m: { vhost: string; name: string }): string => at`moves/${m.vhost}/${m.name}`;
+
+/** leftBehind describes the messages that a move did not move. Each sentence starts with a blank. */
+export const leftBehind = (m: Pick<Move, "without_queue" | "refused">): string =>
+  (m.without_queue > 0 ? ` ${plural(m.without_queue, "message")} had no queue to go to and stayed.` : "") +
+  (m.refused > 0 ? ` ${plural(m.refused, "message")} did not fit into a full queue.` : "");
+
+/** Request is a button that sends one request, and reports the outcome in a notification. */
+export function Request({
+  text,
+  label,
+  send,
+  said,
+  done,
+}: {
+  text: string;
+  label: string;
+  send: () => Promise<unknown>;
+  said: string; // the notification shown on success
+  done: () => void;
+}) {
+  const { tell } = useApp();
+  const click = () =>
+    send()
+      .then(
+        () => tell(said),
+        (e: Error) => tell(`${label}: ${e.message}`, true),
+      )
+      .finally(done);
+  return (
+    <button type="button" class="link" aria-label={label} onClick={click}>
+      {text}
+    </button>
+  );
+}
+
+export const StopMove = ({ move, done }: { move: Pick<Move, "vhost" | "name" | "queue">; done: () => void }) => (
+  <Request
+    text="Stop"
+    label={`Stop the move from ${move.queue}`}
+    send={() => call("DELETE", movePath(move))}
+    said="The move stops. The remaining messages stay in their queue."
+    done={done}
+  />
+);
+
+const tones: Record<Move["state"], Tone> = {
+  running: "good",
+  stopping: "warn",
+  finished: "plain",
+  stopped: "plain",
+  failed: "bad",
+};
+
+const columns: Column<Move>[] = [
+  {
+    title: "Move",
+    cell: (m) => (
+      <span class="stack">
+        <span>
+          <a href={link(["queues", m.vhost, m.queue])}>{m.queue}</a> →{" "}
+          {m.to ? <a href={link(["queues", m.vhost, m.to])}>{m.to}</a> : "the original queues"}
+          {m.vhost !== "/" && <span class="muted"> in {m.vhost}</span>}
+        </span>
+        {m.match && <span class="muted">only messages with “{m.match}”</span>}
+      </span>
+    ),
+  },
+  {
+    title: "State",
+    cell: (m) => (
+      <span class="stack">
+        <Badge tone={m.waiting ? "warn" : tones[m.state]}>{m.waiting ? "waiting" : m.state}</Badge>
+        <span>
+          {plural(m.moved, "message")} moved.{leftBehind(m)}
+          {m.stopped_by && ` Stopped by ${m.stopped_by}.`}
+        </span>
+        {(m.error || m.waiting) && <span class="failure">{m.error || m.waiting}</span>}
+      </span>
+    ),
+  },
+  { title: "User", wide: true, cell: (m) => m.owner },
+  { title: "Started", wide: true, cell: (m) => moment(m.started) },
+];
+
+/** Moves lists running and recent moves, the running ones first. It shows nothing if there are none. */
+export function Moves({
+  poll,
+  title = "Moves",
+  only = () => true,
+}: {
+  poll: Poll<Move[]>;
+  title?: string;
+  only?: (m: Move) => boolean;
+}) {
+  const rows = (poll.data ?? [])
+    .filter(only)
+    .reverse()
+    .sort((a, b) => Number(!!a.ended) - Number(!!b.ended));
+  if (rows.length === 0) return null;
+  const actions: Column<Move> = {
+    title: "Actions",
+    cell: (m) => m.state === "running" && <StopMove move={m} done={poll.again} />,
+  };
+  return (
+    <Section title={title}>
+      <Table
+        label={title}
+        columns={rows.some((m) => !m.ended) ? [...columns, actions] : columns}
+        rows={rows}
+        rowKey={movePath}
+      />
+    </Section>
+  );
+}
