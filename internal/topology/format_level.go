@@ -38,6 +38,7 @@ import (
 //	    Member.Announced: each broker writes its own address into the member list
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
+//	    moves of messages (move.go)
 const FormatLevel = 3
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.

@@ -21,7 +21,7 @@ const (
 )
 
 // moveRecord is a move as the topology holds it. Its JSON is the value of a parameter of
-// topology.MoveComponent, and therefore a stored format: see docs/formats.md.
+// topology.MoveComponent, and therefore a stored format: its fields must keep their JSON names.
 type moveRecord struct {
 	// Next is the request for the next batch. Only its field After changes.
 	Next httpapi.MoveRequest `json:"next"`
