@@ -74,7 +74,7 @@ var values = []string{
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
-	"listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
+	"links.NewMove", "listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",
 	"raftgroup.CheckpointInfo", "raftgroup.Outcome", "raftgroup.Raft",
 	"raftgroup.Storage", "raftgroup.Submission",

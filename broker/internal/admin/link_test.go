@@ -84,7 +84,7 @@ func TestLinkRoutesCheckUserRights(t *testing.T) {
 		{"POST", "links/%2f/exchange/x/restart?upstream=south", "", 404, nothing},
 		{"POST", "links/%2f/exchange/x/restart?upstream=north", "", 204, ""},
 		{"POST", "links/other/shovel/secret/restart", "", 401, "access virtual host"},
-		{"PUT", "parameters/move/%2f/m", `{"value":{}}`, 400, "moves may not be set"},
+		{"PUT", "parameters/mirrormq-move/%2f/m", `{"value":{}}`, 400, "moves may not be set"},
 	})
 	if want := []string{"s by policymaker", "x by policymaker", "x by policymaker"}; !slices.Equal(f.restarted, want) {
 		t.Errorf("the restarts are %q, want %q", f.restarted, want)
