@@ -113,13 +113,15 @@ func (k *shovelKeys) finishNested(name string, inner *shovelKeys) {
 	}
 }
 
-// texts returns an object whose values are strings. If known is not nil, it selects the valid names.
+// texts returns an object whose values are strings. If known is not nil, it selects the names to keep.
 func (k *shovelKeys) texts(key string, known func(name string) bool) map[string]string {
 	_, inner := k.nested(key)
 	texts := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(inner.object)) {
 		if known == nil || known(name) {
 			texts[name] = *inner.text(name)
+		} else {
+			inner.take(name) // RabbitMQ accepts and ignores such a key.
 		}
 	}
 	k.finishNested(key, inner)

@@ -11,7 +11,7 @@ func TestShovelsAreValidated(t *testing.T) {
 	for _, c := range [][2]string{
 		{queue + `"prefetch-count":0,"delete-after":"queue-length","ack-mode":"no-ack","add-timestamp-header":true,"publish-properties":[]`, ""},
 		{queue + `"src-protocol":"local","reconnect-delay":0.5,"dest-exchange":"","src-consumer-args":{"x-priority":1}`, ""},
-		{ends10 + `"dest-address":"b","dest-properties":{"subject":"s"},"dest-message-annotations":{"x-a":"b"}`, ""},
+		{ends10 + `"dest-address":"b","dest-properties":{"subject":"s","colour":"red"},"dest-message-annotations":{"x-a":"b"}`, ""},
 		{`"src-queue":"q","dest-uri":"amqp://"`, `Key "src-uri" not found`},
 		{`"src-queue":"q","src-uri":[],"dest-uri":"amqp://"`, "src-uri must list"},
 		{ends + `"dest-queue":"q"`, "Must specify 'src-exchange' or 'src-queue'"},
@@ -33,7 +33,7 @@ func TestShovelsAreValidated(t *testing.T) {
 		{queue + `"dest-protocol":"amqp10","dest-address":"a"`, "needs a host"},
 		{ends10 + `"ack-mode":"on-confirm"`, `Key "dest-address" not found`},
 		{ends10 + `"dest-address":"b","src-delete-after":"queue-length"`, "with AMQP 1.0"},
-		{ends10 + `"dest-address":"b","dest-properties":{"colour":"red"}`, "Unrecognised terms: colour"},
+		{ends10 + `"dest-address":"b","dest-properties":{"subject":5}`, "subject"},
 	} {
 		if got := checkShovel("{"+c[0]+"}", false); !strings.Contains(got, c[1]) || (got == "") != (c[1] == "") {
 			t.Errorf("%s:\ngot %q, want %q", c[0], got, c[1])
