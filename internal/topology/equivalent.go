@@ -73,8 +73,10 @@ func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 		return e
 	}
 	if existing.Kind == UpstreamExchangeKind {
-		if e := checkArgument("x-max-hops", what, existing.Arguments, wanted.Arguments); e != nil {
-			return e
+		for _, name := range []string{DownstreamIDArgument, "x-max-hops"} {
+			if e := checkArgument(name, what, existing.Arguments, wanted.Arguments); e != nil {
+				return e
+			}
 		}
 	}
 	return checkArgument("alternate-exchange", what, existing.Arguments, wanted.Arguments)

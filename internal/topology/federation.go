@@ -16,6 +16,10 @@ const UpstreamExchangeKind = "x-federation-upstream"
 // ReceivedFromHeader holds a table for each federation link that a message has passed, newest first.
 const ReceivedFromHeader = "x-received-from"
 
+// DownstreamIDArgument holds the downstream cluster's id in an exchange of UpstreamExchangeKind. It is
+// a MirrorMQ extension. A redeclaration must repeat it, so a link can detect another cluster of its name.
+const DownstreamIDArgument = "x-downstream-id"
+
 // These are the settings of a policy that choose upstreams. A policy has at most one of them.
 const (
 	UpstreamSetting        = "federation-upstream"
@@ -70,7 +74,7 @@ type Downstream struct {
 // Arguments returns the arguments of an exchange of UpstreamExchangeKind that serves d.
 func (d Downstream) Arguments() map[string]any {
 	return map[string]any{
-		"x-max-hops": d.MaxHops, "x-downstream-name": d.Cluster, "x-downstream-vhost": d.Vhost, "x-downstream-id": d.ClusterID,
+		"x-max-hops": d.MaxHops, "x-downstream-name": d.Cluster, "x-downstream-vhost": d.Vhost, DownstreamIDArgument: d.ClusterID,
 	}
 }
 
@@ -79,7 +83,7 @@ func downstreamOf(arguments amqp.Table) *Downstream {
 	d.MaxHops, _ = amqp.Integer(arguments["x-max-hops"])
 	d.Cluster, _ = arguments["x-downstream-name"].(string)
 	d.Vhost, _ = arguments["x-downstream-vhost"].(string)
-	d.ClusterID, _ = arguments["x-downstream-id"].(string)
+	d.ClusterID, _ = arguments[DownstreamIDArgument].(string)
 	return d
 }
 

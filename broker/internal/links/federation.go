@@ -17,6 +17,9 @@ import (
 // federates them, or two clusters would federate each other's helpers without end.
 const purposeArgument = "x-internal-purpose"
 
+// renameAdvice ends the errors about equal names of clusters.
+const renameAdvice = "Choose a name such as east, and run this on a broker of this cluster: mirrormq rabbitmqctl set_cluster_name east"
+
 // Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
 type Watcher interface {
 	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
@@ -134,8 +137,7 @@ func siteOf(e *End) topology.Site {
 // checkUpstreamSite refuses an upstream with which the link would lose or double messages.
 func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 	if l.id.Kind == topology.ExchangeLink && there.Cluster == l.here.Cluster && there.ClusterID != l.here.ClusterID {
-		return fmt.Errorf("this cluster and its upstream are both named %q, but federation needs a different name for each cluster. "+
-			"On a broker of this cluster, run: mirrormq rabbitmqctl set_cluster_name NEW-NAME", there.Cluster)
+		return fmt.Errorf("this cluster and its upstream are both named %q, but each cluster needs a name of its own. %s", there.Cluster, renameAdvice)
 	}
 	if there.ClusterID == l.here.ClusterID && there.Vhost == l.here.Vhost && l.source == l.id.Name {
 		return fmt.Errorf("the upstream is this same %s: name another cluster or vhost in the upstream's uri", l.id.Kind)

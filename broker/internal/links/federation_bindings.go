@@ -75,10 +75,7 @@ func (b *binder) replace(old, next string, declare bool) error {
 	b.suffix, b.bound = next, nil
 	name := internalExchange(b.queue, next)
 	if declare {
-		arguments := amqp.Table(b.link.downstream().Arguments())
-		arguments[purposeArgument] = "federation"
-		// The exchange is auto-delete, so it goes away when the queue expires.
-		err := b.end.Channel.ExchangeDeclare(name, b.kind, true, true, true, false, arguments)
+		err := b.link.declareInternalExchange(b.end, name, b.kind)
 		var refusal *amqp.Error
 		if errors.As(err, &refusal) && (refusal.Code == amqp.CommandInvalid || strings.Contains(refusal.Reason, "exchange type")) {
 			return errUnknownKind

@@ -53,6 +53,11 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) er
 	if found, err := from.findQueue(queue); found == nil || err != nil {
 		return from.Explain(err)
 	}
+	if err := l.checkNamesake(from, queue); errors.Is(err, errNamesake) {
+		return nil // The queue belongs to the other cluster.
+	} else if err != nil {
+		return from.Explain(err)
+	}
 	next, err := l.successorAt(ctx, a, siteOf(from))
 	switch {
 	case err != nil:
@@ -129,7 +134,7 @@ func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, ne
 }
 
 func deleteInternalExchanges(e *End, queue string) error {
-	for _, suffix := range []string{"A", "B"} {
+	for _, suffix := range suffixes {
 		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), false, false); err != nil {
 			return err
 		}

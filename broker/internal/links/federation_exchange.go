@@ -21,8 +21,14 @@ import (
 // the link can't tell which are stale. It builds a second internal exchange, and then deletes the
 // first. A message that passes both reaches the queue only once.
 
-// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
-var errUnknownKind = errors.New("unknown exchange type")
+var (
+	// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
+	errUnknownKind = errors.New("unknown exchange type")
+	errNamesake    = errors.New("another cluster federates from this upstream under this cluster's name")
+)
+
+// suffixes end the names of a link's two internal exchanges.
+var suffixes = []string{"A", "B"}
 
 // runExchange makes one attempt of an exchange link.
 func (l *federationLink) runExchange(ctx context.Context, a *Attempt) error {
@@ -42,6 +48,9 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *Attempt, intern
 	defer to.Close()
 	from.socket.sortBindings()
 	b := &binder{link: l, attempt: a, end: from, kind: internalKind, queue: l.upstreamQueue(from.Vhost)}
+	if err := l.checkNamesake(from, b.queue); err != nil {
+		return atSource(from.Explain(err))
+	}
 	if err := l.declareUpstreamQueue(a, from, b.queue); err != nil {
 		return atSource(from.Explain(err))
 	}
@@ -121,6 +130,39 @@ func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) e
 		return nil
 	}
 	return err
+}
+
+// checkNamesake returns errNamesake if another cluster with this cluster's name consumes from the link's
+// queue. Each cluster would get only half of the messages. Only a MirrorMQ upstream can tell.
+func (l *federationLink) checkNamesake(e *End, queue string) error {
+	if siteOf(e).ClusterID == "" {
+		return nil
+	}
+	if found, err := e.findQueue(queue); err != nil || found == nil || found.Consumers == 0 {
+		return err
+	}
+	for _, suffix := range suffixes {
+		name := internalExchange(queue, suffix)
+		there, err := e.hasExchange(name)
+		if there {
+			err = l.declareInternalExchange(e, name, topology.UpstreamExchangeKind)
+		}
+		refusal := e.reopenAfter(err, amqp.PreconditionFailed)
+		if refusal != nil && strings.Contains(refusal.Reason, "arg '"+topology.DownstreamIDArgument) {
+			return fmt.Errorf("%w, %q. %s", errNamesake, l.here.Cluster, renameAdvice)
+		}
+		if refusal == nil && err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// declareInternalExchange declares an auto-delete exchange, which goes away when the queue expires.
+func (l *federationLink) declareInternalExchange(e *End, name, kind string) error {
+	arguments := amqp.Table(l.downstream().Arguments())
+	arguments[purposeArgument] = "federation"
+	return e.Channel.ExchangeDeclare(name, kind, true, true, true, false, arguments)
 }
 
 // reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that

@@ -1,0 +1,103 @@
+package links
+
+import (
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// awaitConsumers waits until the queue "jobs" has n consumers, links included.
+func (s *site) awaitConsumers(n int) {
+	s.T.Helper()
+	bt.Eventually(s.T, "the number of consumers", func() bool {
+		q, err := s.QueueDeclarePassive("jobs", true, false, false, false, nil)
+		bt.Must(s.T, err)
+		return q.Consumers == n
+	})
+}
+
+// work starts a consumer of the queue "jobs" that has room for one message.
+func (s *site) work(tag string, priority int32) <-chan amqp091.Delivery {
+	s.T.Helper()
+	bt.Must(s.T, s.Qos(1, 0, false))
+	deliveries, err := s.Consume("jobs", tag, false, false, false, false, amqp091.Table{"x-priority": priority})
+	bt.Must(s.T, err)
+	return deliveries
+}
+
+func TestAQueueLinkConsumesOnlyWhileAConsumerHasRoom(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	down.Declare("jobs", amqp091.Table{"x-max-length": int32(99)})
+	down.federate("jobs", up.uri(), "")
+	up.Declare("jobs", amqp091.Table{"x-max-length": int32(99)}) // The link has declared an equivalent queue.
+	deliveries := down.work("worker", 0)
+	up.awaitConsumers(1)
+	up.PublishConfirmed("jobs", amqp091.Publishing{Body: []byte("held"), Headers: amqp091.Table{"x-received-from": "text"}})
+	held := bt.Next(t, deliveries)
+	if hopsOf(held, "queue") != "jobs" || held.Headers["x-original-routing-key"] != "jobs" {
+		t.Errorf("the headers are %v, want one hop and the original routing key", held.Headers)
+	}
+	up.awaitConsumers(0)
+	up.PublishRange("jobs", 0, 20)
+	bt.Must(t, held.Ack(false))
+	bt.ExpectRange(t, deliveries, 0, 20)
+
+	// A consumer with a negative priority is no demand.
+	up.awaitConsumers(1)
+	down.work("reserve", -1)
+	bt.Must(t, down.Cancel("worker", false))
+	up.awaitConsumers(0)
+}
+
+func TestQueuesFederatedBothWaysFollowTheConsumer(t *testing.T) {
+	t.Parallel()
+	east, west := twoSites(t)
+	for _, pair := range [][2]*site{{east, west}, {west, east}} {
+		pair[0].Declare("jobs", nil)
+		pair[0].federate("jobs", pair[1].uri(), "")
+	}
+	east.PublishConfirmed("jobs", bt.Texts("job")...)
+	// Each site's worker gets the message, and leaves without an ack.
+	var d amqp091.Delivery
+	for _, s := range []*site{west, east, west} {
+		d = bt.Next(t, s.work("worker", 0))
+		bt.Must(t, s.Cancel("worker", false))
+		east.awaitConsumers(0)
+		west.awaitConsumers(0)
+		bt.Must(t, d.Nack(false, true))
+	}
+	if got := hopsOf(d, "visit-count"); got != "2 1" {
+		t.Errorf("the counts of visits are %q, want \"2 1\"", got)
+	}
+	east.ExpectEmpty("jobs")
+	west.ExpectQueue("jobs", "job")
+}
+
+func TestAnIdleQueueLinkNoticesALostConnection(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	line := newCable(t, up.broker)
+	down.Declare("jobs", nil)
+	down.federate("jobs", up.uriAt(line.Addr()), "")
+	line.cut(true)
+	down.awaitLink(httpapi.LinkTerminated, "")
+	line.cut(false)
+	up.PublishRange("jobs", 0, 3)
+	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
+}
+
+func TestAQueueLinkFollowsItsQueueToANewLeader(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	up, down := newSite(t, c.Brokers["b1"], "up"), newSite(t, c.Brokers["b1"], "down")
+	down.Declare("jobs", nil)
+	down.federate("jobs", "amqp:///up", "")
+	node := down.awaitLink(httpapi.LinkRunning, "").Node
+	c.Transfer(bt.FirstGroup, c.Others(node, c.Leader(bt.FirstGroup))[0])
+	up.PublishRange("jobs", 0, 3)
+	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
+}
