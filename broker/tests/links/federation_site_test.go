@@ -53,7 +53,7 @@ func (s *site) uriAt(address net.Addr) string {
 // change sends a request that must succeed. The word VHOST in the path stands for the site's vhost.
 func (s *site) change(method, path, body string) {
 	s.T.Helper()
-	bt.Request(s.T, s.broker, bt.Guest, method, "/api/"+strings.Replace(path, "VHOST", s.vhost, 1), body, http.StatusCreated, http.StatusNoContent)
+	bt.Request(s.T, s.broker, bt.Guest, method, strings.Replace(path, "VHOST", s.vhost, 1), body, http.StatusCreated, http.StatusNoContent)
 }
 
 // putUpstream stores an upstream. keys holds further keys, each after a comma.
@@ -77,7 +77,7 @@ func (s *site) federate(name, uri, keys string) {
 
 func (s *site) links() []httpapi.Link {
 	s.T.Helper()
-	return bt.Get[[]httpapi.Link](s.T, s.broker, "/api/links/"+s.vhost)
+	return bt.Get[[]httpapi.Link](s.T, s.broker, "links/"+s.vhost)
 }
 
 // awaitLink waits until the site's only link has a state, and a reason that contains the given text.
@@ -115,7 +115,7 @@ func (s *site) tell(words string) {
 // helpers returns the names of the queues or exchanges that links have declared at the site.
 func (s *site) helpers(kind string) (names []string) {
 	s.T.Helper()
-	for _, object := range bt.Get[[]struct{ Name string }](s.T, s.broker, "/api/"+kind+"/"+s.vhost) {
+	for _, object := range bt.Get[[]struct{ Name string }](s.T, s.broker, kind+"/"+s.vhost) {
 		if strings.HasPrefix(object.Name, "federation: ") {
 			names = append(names, object.Name)
 		}
@@ -132,7 +132,7 @@ func (s *site) awaitKeys(keys ...string) {
 	}
 	bt.Eventually(s.T, fmt.Sprintf("the keys %q at the upstream", keys), func() bool {
 		var bound []string
-		for _, b := range bt.Get[[]binding](s.T, s.broker, "/api/exchanges/"+s.vhost+"/news/bindings/source") {
+		for _, b := range bt.Get[[]binding](s.T, s.broker, "exchanges/"+s.vhost+"/news/bindings/source") {
 			if b.Type == "exchange" {
 				bound = append(bound, b.Key)
 			}

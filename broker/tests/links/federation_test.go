@@ -175,7 +175,7 @@ func TestUserIDsPassOnlyWithTrust(t *testing.T) {
 	expectUser("")
 	down.putUpstream("source", up.uri(), `,"trust-user-id":true`)
 	down.awaitLink(httpapi.LinkTerminated, "set_user_tags guest administrator impersonator")
-	down.change("PUT", "users/guest", `{"tags":"administrator,impersonator"}`)
+	down.change("PUT", "users/guest", `{"password":"guest","tags":"administrator,impersonator"}`)
 	down.awaitLink(httpapi.LinkRunning, "")
 	expectUser("guest")
 }
@@ -284,7 +284,7 @@ func TestASetOverridesKeysWithTheRightsOfItsOwner(t *testing.T) {
 	bt.AddUser(t, down.broker, "", "", "", "policymaker")
 	down.change("PUT", "permissions/VHOST/u", bt.AllPermissions)
 	down.putUpstream("source", up.uri(), "")
-	bt.Request(t, down.broker, "u:u", "PUT", "/api/parameters/federation-upstream-set/down/both",
+	bt.Request(t, down.broker, "u:u", "PUT", "parameters/federation-upstream-set/down/both",
 		`{"value":[{"upstream":"source"},{"upstream":"absent"},{"upstream":"source","exchange":"sport"},{"upstream":"source"}]}`, http.StatusCreated)
 	down.putPolicy("^news$", `"federation-upstream-set":"both"`)
 	bt.Eventually(t, "a link for each source, with the owners guest and u", func() bool {
@@ -317,7 +317,7 @@ func TestInvalidFederationSettingsAreRefused(t *testing.T) {
 		{policy, `"pattern":"","definition":{"federation-upstream-pattern":"("}`, "regular expression"},
 		{policy, `"pattern":"","definition":{"federation-upstream":1}`, "not a valid federation upstream name"},
 	} {
-		answer := bt.Request(t, b, bt.Guest, "PUT", "/api/"+c.path+"/%2f/x", "{"+c.body+"}", http.StatusBadRequest)
+		answer := bt.Request(t, b, bt.Guest, "PUT", c.path+"/%2f/x", "{"+c.body+"}", http.StatusBadRequest)
 		if !strings.Contains(answer, c.want) || strings.Contains(answer, "hunter2") {
 			t.Errorf("%s is refused with %s, want %q and no password", c.body, answer, c.want)
 		}
