@@ -31,7 +31,7 @@ func (g *Group) answerDemandCalls() {
 		if !c.from.Served() { // The gateway asks again when it resumes.
 			return true
 		}
-		if _, there := g.state.Queue(c.call.Queue); !there {
+		if _, there := g.state.Queue(c.call.Queue); !there || g.state.Departed(c.call.Queue) {
 			c.from.Reply(c.call, gateway.NewReply(queue.ErrNoQueue))
 			return true
 		}

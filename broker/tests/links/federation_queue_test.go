@@ -1,10 +1,13 @@
 package links
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -98,6 +101,19 @@ func TestAQueueLinkFollowsItsQueueToANewLeader(t *testing.T) {
 	down.federate("jobs", "amqp:///up", "")
 	node := down.awaitLink(httpapi.LinkRunning, "").Node
 	c.Transfer(bt.FirstGroup, c.Others(node, c.Leader(bt.FirstGroup))[0])
+	up.PublishRange("jobs", 0, 3)
+	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
+}
+
+func TestAQueueLinkFollowsItsQueueToAnotherGroup(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
+	up, down := newSite(t, b, "up"), &site{Client: bt.NewClient(t, b), broker: b, vhost: "%2f"}
+	down.Declare("jobs", nil)
+	down.federate("jobs", up.uri(), "")
+	to := 3 - bt.GroupOf(t, b, "jobs")
+	bt.Request(t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":"jobs","group":%d}`, to), http.StatusOK)
+	bt.Eventually(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, "jobs") == to })
 	up.PublishRange("jobs", 0, 3)
 	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
 }
