@@ -39,7 +39,7 @@ import (
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
 //	    moves of messages (move.go)
-//	    gateway.MsgDemand
+//	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
 const FormatLevel = 3
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
