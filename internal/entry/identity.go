@@ -17,6 +17,8 @@ const (
 	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
 	// its queue is deleted while the publish is on its way.
 	LinkProperty = "mirrormq_link"
+	// LinkNetwork is the network of the client address that a link gives its in-process connections.
+	LinkNetwork = "link"
 	// LinkProducerPrefix starts the names of the links' producers.
 	LinkProducerPrefix = "mirrormq-link/"
 )

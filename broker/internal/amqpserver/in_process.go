@@ -2,6 +2,7 @@ package amqpserver
 
 import (
 	"context"
+	"log/slog"
 	"net"
 )
 
@@ -28,4 +29,16 @@ func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
 func (c *connection) isInProcess() bool {
 	_, is := c.socket.(inProcessConn)
 	return is
+}
+
+// quietHandler logs records below Warn only if debug logging is on. It serves the local ends of links:
+// a failing link reconnects every few seconds, and logs its error itself, once.
+type quietHandler struct{ slog.Handler }
+
+// Enabled implements slog.Handler.
+func (h quietHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	if level < slog.LevelWarn {
+		level = slog.LevelDebug
+	}
+	return h.Handler.Enabled(ctx, level)
 }

@@ -173,7 +173,7 @@ func (a *Attempt) connectionName() string {
 type localAddress string
 
 // Network implements net.Addr.
-func (localAddress) Network() string { return "link" }
+func (localAddress) Network() string { return entry.LinkNetwork }
 
 // String implements net.Addr.
 func (a localAddress) String() string { return string(a) }
