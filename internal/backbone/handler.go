@@ -61,11 +61,11 @@ type Handler interface {
 var (
 	// ErrFull is returned when the receiver has not consumed enough earlier messages. LinkWritable
 	// signals when to retry.
-	ErrFull = errors.New("backbone: link is full")
+	ErrFull = errors.New("backbone: the connection to the other broker is full")
 	// ErrDown is returned when the peer is not up.
 	ErrDown = errors.New("backbone: peer is down")
 	// ErrHeld is returned for a broken link until Reopen is called (Config.HoldBroken).
-	ErrHeld = errors.New("backbone: link is broken and not reopened")
+	ErrHeld = errors.New("backbone: the connection to the other broker is broken and not reopened")
 	// ErrTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
 	// MaxPayload.
 	ErrTooLarge = errors.New("backbone: message is too large")

@@ -246,7 +246,7 @@ func (m *membership) checkLinks(n uint8, now time.Time) {
 	name, isUp := m.b.name(n), m.b.epochs[n].Load() != 0
 	switch {
 	case isUp && longest > deadAfter:
-		m.b.config.Logger.Warn("a broker is alive, but counts as down: one of the links to it stays closed", "broker", name, "class", class.String())
+		m.b.config.Logger.Warn("a broker is alive, but counts as down: one of the connections to it stays closed", "broker", name, "class", class.String())
 		m.b.epochs[n].Store(0)
 		m.b.dead[n].Store(uint32(class) + 1)
 		for _, c := range m.b.conns {

@@ -301,7 +301,7 @@ func (o *outgoing) lostAll(why string) {
 }
 
 func (o *outgoing) broken(n uint8, why string) {
-	o.b.config.Logger.Info("a link's messages may be lost",
+	o.b.config.Logger.Info("a connection between brokers was reset",
 		"class", o.class.String(), "to", o.b.name(n), "because", why)
 	o.b.config.Handler.LinkBroken(o.class, o.b.name(n))
 }

@@ -29,7 +29,7 @@ const (
 var (
 	errNoBody = errors.New("broker: timed out fetching the message from the brokers that have it")
 	// errLinkBroken is returned when a link is currently unusable.
-	errLinkBroken     = errors.New("broker: the link is broken")
+	errLinkBroken     = errors.New("broker: the connection to the other broker is broken")
 	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")
 )
 

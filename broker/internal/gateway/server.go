@@ -274,7 +274,7 @@ func (srv *Server) Idle() bool {
 func (srv *Server) dismissExpired() {
 	for _, s := range slices.Clone(srv.sessions) {
 		if s.expired() {
-			srv.loop.Logger().Warn("a gateway has not resumed since its link broke", "group", srv.loop.Name(), "broker", s.broker)
+			srv.loop.Logger().Warn("a gateway has not resumed since its connection broke", "group", srv.loop.Name(), "broker", s.broker)
 			srv.dismiss(s)
 		}
 	}

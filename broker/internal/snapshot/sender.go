@@ -161,7 +161,7 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 		select {
 		case <-s.writable:
 		case <-timeout.C:
-			return fmt.Errorf("%w: the link stayed full for %v", errTransferLost, answerTimeout)
+			return fmt.Errorf("%w: the connection stayed full for %v", errTransferLost, answerTimeout)
 		case <-s.context.Done():
 			return context.Cause(s.context)
 		}

@@ -91,7 +91,7 @@ func BrokerState(b *httpapi.Broker) string {
 	case b.DataLost:
 		return "WITHOUT ITS DATA: kept out, see mirrormq replace"
 	case b.DeadLink != "":
-		return "CUT OFF: it lives, but its " + b.DeadLink + " link stays closed"
+		return "CUT OFF: it lives, but its " + b.DeadLink + " connection stays closed"
 	case !b.Running:
 		return "DOWN"
 	case b.Alarm != "":

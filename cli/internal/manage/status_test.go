@@ -71,7 +71,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	}
 	v.Brokers[1].DeadLink = "replication"
 	out.Reset()
-	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "its replication link stays closed") {
+	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "its replication connection stays closed") {
 		t.Errorf("want a warning about the replication link, got %v: %s", err, out.String())
 	}
 }

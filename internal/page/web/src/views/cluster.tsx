@@ -30,7 +30,7 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
     return [
       "can't be reached",
       "bad",
-      `It is running, but its ${b.dead_link} link stays closed: look at the network between the brokers.`,
+      `It is running, but its ${b.dead_link} connection stays closed: look at the network between the brokers.`,
     ];
   if (!b.running) return ["down", "bad", "Start it again. The others go on as long as they are a majority."];
   if (b.alarm) return [b.alarm, "bad", advice(b.alarm)];
@@ -64,7 +64,7 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
     return [
       "reached by a detour",
       "warn",
-      `The direct link is cut, and ${b.detour} relays messages: look at the network.`,
+      `The direct connection is cut, and ${b.detour} relays messages: look at the network.`,
     ];
   return ["running", "good", ""];
 }
