@@ -17,6 +17,10 @@ import (
 // simShovelCount is the number of shovels with which a run begins.
 const simShovelCount = 7
 
+// simSeedsPerShovelRun scales -sim.seeds down. A run with random faults covers minutes of simulated
+// time, and takes about a second.
+const simSeedsPerShovelRun = 50
+
 // withShovels plays a run without clients. The callback gets a cluster in which all shovels run.
 // Afterwards all faults end, and each shovel must run exactly once.
 func withShovels(t *testing.T, seed uint64, brokers int, play func(*simulation)) {
@@ -115,7 +119,7 @@ func TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce(t *testing.T) {
 
 // The faults last about as long as the lease and the leader's wait, since mistakes show at those limits.
 func TestSimulatedShovelsNeverRunTwice(t *testing.T) {
-	first, seeds := *simFirst, max(1, *simSeeds/10)
+	first, seeds := *simFirst, max(1, *simSeeds/simSeedsPerShovelRun)
 	if *simSeed != 0 {
 		seeds = 1
 	}
