@@ -33,7 +33,7 @@ MESSAGES ?= 1000000
 LAST_RELEASE ?= 5636643
 # make limits: all, or short.
 PLAY ?= all
-# make released: the name of BINARY's release.
+# make released: the name of BINARY's release. SETS=small records only the small data set.
 RELEASE ?=
 # make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.
 KINDS ?= archives,deb,rpm,image,image-rabbitmq,sbom
@@ -229,7 +229,7 @@ upgrade: ## upgrade a cluster of the last release broker by broker, under load
 	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/testcluster -run BrokerByBroker -released $(LAST_RELEASE)
 
 released: ## record test data with the BINARY of RELEASE, which every later version must open
-	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run WriteDataSets -binary $(abspath $(BINARY)) -release '$(RELEASE)'
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run 'WriteDataSets/$(SETS)' -binary $(abspath $(BINARY)) -release '$(RELEASE)'
 
 rabbitmq: ## run the SDK and behaviour tests against RabbitMQ, if it is installed
 	@command -v rabbitmq-server >/dev/null || { echo "rabbitmq: no rabbitmq-server here (apt-get install rabbitmq-server): skipped"; exit 0; }; \

@@ -29,7 +29,7 @@ import (
 //	    the messages from gateway.MsgAdopt through gateway.MsgAnswer
 //	    password hashes other than SHA-256, AppendNoteDefinitions, AppendKeepSessionKey
 //	    heartbeats of quiescent groups, sent along with hellos (backbone.kindBeat)
-//	2   release 0.3.0:
+//	2   commit 031437b6, on the way to release 0.3.0:
 //	    a second op code for AppendRaiseFormatLevel, which release 0.2.0 refuses
 //	    the ops from queue.Die through queue.Depart, and the record of dead letters in queue.Adopt
 //	    BCC keys in the content of a message (entry.WithBCC)

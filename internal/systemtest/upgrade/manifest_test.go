@@ -39,6 +39,8 @@ type manifest struct {
 	SessionKey string `json:"session_key"`
 	// Definitions is the text of the file that the brokers load at each start.
 	Definitions string `json:"definitions"`
+	// StoppedLinks is the number of shovels and federation links that have no owner.
+	StoppedLinks int `json:"stopped_links"`
 }
 
 // user returns the user of that name, or nil.

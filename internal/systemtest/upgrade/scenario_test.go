@@ -47,6 +47,21 @@ func (w *writer) fill(life string) {
 	w.expirations(life)
 }
 
+// fillSmall is like fill, but uses only the features that format level 2 has changed, and the
+// parameters of links.
+func (w *writer) fillSmall(life string) {
+	w.t.Helper()
+	w.deadLetters(life)
+	w.furtherKeys(life)
+	w.users(life)
+	w.settings(life)
+	w.links(life)
+	w.moved(life + ".moved")
+	w.set("/api/policies/%2F/"+life+"-unlimited", object{
+		"pattern": "^nothing$", "apply-to": "queues", "definition": object{"delivery-limit": -1, "target-group-size": 3},
+	})
+}
+
 // goOn uses the objects that an earlier run created.
 func (w *writer) goOn() {
 	w.t.Helper()

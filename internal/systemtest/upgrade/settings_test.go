@@ -4,6 +4,7 @@ import (
 	"crypto/md5"
 	"crypto/sha512"
 	"errors"
+	"fmt"
 	"hash"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/rabbitmq/amqp091-go"
@@ -73,6 +75,38 @@ func (w *writer) settings(life string) {
 	all := permission{".*", ".*", ".*"}
 	call(w.t, "PUT", w.http(w.running[0]), "/api/permissions/"+life+"-typed/guest", all, nil)
 	w.manifest.user("guest").Permissions[life+"-typed"] = all
+}
+
+// links stores a shovel, and federates an exchange from the upstream of writer.settings. A release
+// below format level 3 records no owner, so later releases must not run these links. A running shovel
+// would empty its source.
+func (w *writer) links(life string) {
+	from, to := w.declare("/", life+".shovel.from", arguments{}, nil), w.declare("/", life+".shovel.to", arguments{}, nil)
+	w.publishSome(from, 2)
+	w.set("/api/parameters/shovel/%2F/"+life, object{"value": object{
+		"src-uri": "amqp://", "src-queue": from.name, "dest-uri": "amqp://", "dest-queue": to.name,
+	}})
+	w.set("/api/policies/"+url.PathEscape(life+"/shop")+"/federated", object{
+		"pattern": `^amq\.topic$`, "apply-to": "exchanges", "definition": object{"federation-upstream-set": "all"},
+	})
+	w.manifest.StoppedLinks += 2
+}
+
+// compareLinks checks that the links of an earlier release wait for an owner.
+func (r *reader) compareLinks() {
+	r.t.Helper()
+	until(r.t, func() (bool, string) { // The format level rises soon after the start.
+		var links []struct{ State, Reason string }
+		call(r.t, "GET", r.http[0], "/api/links", nil, &links)
+		waiting := 0
+		for _, l := range links {
+			if l.State == "stopped" && strings.Contains(l.Reason, "no owner") {
+				waiting++
+			}
+		}
+		want := r.manifest.StoppedLinks
+		return len(links) == want && waiting == want, fmt.Sprintf("the links are %+v, want %d stopped links without an owner", links, want)
+	})
 }
 
 // importedUsers imports users whose passwords are hashed with RabbitMQ's other algorithms, MD5 and

@@ -46,6 +46,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.declareAgain()
 	r.logIn()
 	r.compareSettings()
+	r.compareLinks()
 	r.retry()
 	r.follow()
 	stop()

@@ -79,6 +79,16 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.killWithDeadLetters()
 		w.keep("grown", true)
 	})
+	t.Run("small", func(t *testing.T) {
+		w := newWriter(t, 1)
+		w.fillSmall("first")
+		w.stop(0) // The first half ends up in checkpoints, and the second half stays in the log.
+		w.start()
+		w.fillSmall("second")
+		w.agree()
+		w.kill()
+		w.keep("small", true)
+	})
 }
 
 // writer runs clients against the brokers and records the expected state.
