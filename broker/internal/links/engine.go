@@ -16,6 +16,10 @@ const (
 	roundInterval = 500 * time.Millisecond
 	// roundPause is the shortest time between two rounds, so that a stream of changes shares rounds.
 	roundPause = 10 * time.Millisecond
+	// pausePerPlan makes the pause this many times as long as the round's plans took. A plan holds the
+	// topology's read lock, and its cost grows with the number of links. Without the longer pause, a
+	// stream of new federated queues would keep the lock busy.
+	pausePerPlan = 9
 	// requestTimeout limits each request to the topology's leader.
 	requestTimeout = 3 * time.Second
 	// startGrace is how long a starting broker keeps its links before it serves clients.
@@ -119,7 +123,8 @@ func (e *Engine) run(ctx context.Context) {
 		case <-e.host.Replica.LinksChanged():
 		case <-ctx.Done():
 		}
-		if base.Sleep(ctx, roundPause) != nil {
+		pause := pausePerPlan * time.Duration(e.views.spent.Swap(0))
+		if base.Sleep(ctx, min(max(pause, roundPause), renewEvery)) != nil {
 			return
 		}
 		discardSignal(e.wake) // The coming round covers all signals so far.

@@ -25,11 +25,15 @@ type engineRig struct {
 	cutOff, stopped                    atomic.Bool
 	commits, renewals, plans, attempts atomic.Int64
 	polls                              atomic.Int64
+	// While streaming is set, each round finds a changed definition, and each plan takes slowPlan.
+	streaming atomic.Bool
 
 	guard sync.Mutex
 	state *topology.State
 	log   strings.Builder
 }
+
+const slowPlan = 50 * time.Millisecond
 
 var rigLink = topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
 
@@ -43,7 +47,9 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			Groups:  []topology.Placement{{Brokers: []uint64{1}, Founders: []uint64{1}}, {Brokers: []uint64{1}, Founders: []uint64{1}}},
 		}))
 		plan := func(s *topology.State) (specs []Spec) {
-			r.plans.Add(1)
+			if r.plans.Add(1); r.streaming.Load() {
+				<-time.After(slowPlan)
+			}
 			for _, p := range s.Parameters() {
 				specs = append(specs, Spec{ID: rigLink, Owner: p.Owner, Settings: p.Value, ReconnectDelay: delay, Run: func(ctx context.Context, a *Attempt) error {
 					return run(ctx, a, r.attempts.Add(1))
@@ -51,7 +57,12 @@ func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context,
 			}
 			return specs
 		}
-		serves := func() bool { r.polls.Add(1); return !r.stopped.Load() }
+		serves := func() bool {
+			if r.polls.Add(1); r.streaming.Load() {
+				r.apply(topology.AppendPutParameter(nil, topology.Parameter{Name: "p", Value: "1"}))
+			}
+			return !r.stopped.Load()
+		}
 		r.Engine = start(t.Context(), Config{Name: "b1", Metadata: r, Logger: slog.New(slog.NewTextHandler(r, nil))}, HostConfig{Replica: r, Serves: serves}, plan)
 		defer r.Stop()
 		test(r)
@@ -141,6 +152,20 @@ func runUntilStopped(ctx context.Context, a *Attempt, _ int64) error {
 	a.Running(false)
 	<-ctx.Done()
 	return nil
+}
+
+// A plan holds the topology's read lock, so declarations wait for it.
+func TestEngineSpendsLittleTimeOnPlansDuringAStreamOfChanges(t *testing.T) {
+	withEngine(t, time.Second, runUntilStopped, func(r *engineRig) {
+		const stream = 10 * time.Second
+		r.streaming.Store(true)
+		r.put("1", "")
+		before := r.plans.Load()
+		r.pass(stream)
+		if spent := time.Duration(r.plans.Load()-before) * slowPlan; spent == 0 || spent > stream/8 {
+			t.Errorf("plans took %v of %v, want about a tenth", spent, stream)
+		}
+	})
 }
 
 func TestEngineIsIdleWithoutLinksAndCommitsNothingForARunningOne(t *testing.T) {

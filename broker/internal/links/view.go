@@ -3,6 +3,8 @@ package links
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -64,6 +66,7 @@ type view struct {
 type viewCache struct {
 	metadata Metadata
 	plan     func(*topology.State) []Spec
+	spent    atomic.Int64 // nanoseconds of planning since the engine's last pause
 	mu       struct {
 		sync.Mutex
 		last                     view
@@ -79,7 +82,9 @@ func (c *viewCache) current() *view {
 	c.metadata.View(func(s *topology.State) {
 		first := v.byID == nil
 		if first || s.LinksVersion() != c.mu.definitions {
+			began := time.Now()
 			v.setLinks(s, c.plan(s))
+			c.spent.Add(int64(time.Since(began)))
 		}
 		if first || s.AssignmentsVersion() != c.mu.assignments {
 			v.assigned, v.withdrawn = s.Assignments(), s.Withdrawn()
