@@ -1,11 +1,9 @@
 package links
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -52,7 +50,7 @@ func checkUpstreamSet(p topology.Parameter) (problem string) {
 		return `the value of an upstream set should be a list such as [{"upstream":"NAME"}]`
 	}
 	for i, member := range members {
-		k := &shovelKeys{object: member}
+		k := &keyReader{object: member}
 		if k.name("upstream") == "" {
 			k.fail("the key upstream should name an upstream")
 		}
@@ -64,16 +62,9 @@ func checkUpstreamSet(p topology.Parameter) (problem string) {
 	return ""
 }
 
-// decodeJSON decodes a value as shovelKeys needs it, and reports whether the value fits the target.
-func decodeJSON(value string, target any) bool {
-	decoder := json.NewDecoder(strings.NewReader(value))
-	decoder.UseNumber()
-	return decoder.Decode(target) == nil
-}
-
 // parseUpstream parses an upstream. The overrides come from a set, and can't replace the URIs.
 func parseUpstream(p topology.Parameter, overrides map[string]any, isAdministrator bool) upstream {
-	u, k := upstream{name: p.Name, owner: p.Owner}, &shovelKeys{}
+	u, k := upstream{name: p.Name, owner: p.Owner}, &keyReader{}
 	if !decodeJSON(p.Value, &k.object) || k.object == nil {
 		u.problem = "the value of an upstream should be an object"
 		return u
@@ -91,7 +82,7 @@ func parseUpstream(p topology.Parameter, overrides map[string]any, isAdministrat
 }
 
 // parseShared reads the keys that upstreams and the members of sets share.
-func (u *upstream) parseShared(k *shovelKeys) {
+func (u *upstream) parseShared(k *keyReader) {
 	whole := func(key string, most, otherwise int64) int64 {
 		if n, given := k.whole(most, key); given {
 			return n

@@ -3,7 +3,6 @@ package links
 import (
 	"encoding/json"
 	"math"
-	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -19,8 +18,8 @@ const (
 const (
 	shovelPrefetch       = 1000
 	shovelReconnectDelay = 5 * time.Second
-	// A shorter reconnect-delay would make a busy loop, and a longer one would overflow.
-	minShovelDelay, maxShovelDelay = 100 * time.Millisecond, 365 * 24 * time.Hour
+	// A longer reconnect-delay would overflow.
+	maxShovelDelay = 365 * 24 * time.Hour
 )
 
 // The values of shovel.deleteAfter that are not numbers of messages.
@@ -62,10 +61,8 @@ func checkShovel(value string, isAdministrator bool) (problem string) {
 
 // parseShovel accepts RabbitMQ's keys, with their older names. Its result is never nil.
 func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {
-	s, k := &shovel{prefetch: shovelPrefetch}, &shovelKeys{}
-	decoder := json.NewDecoder(strings.NewReader(value))
-	decoder.UseNumber()
-	if decoder.Decode(&k.object) != nil || k.object == nil {
+	s, k := &shovel{prefetch: shovelPrefetch}, &keyReader{}
+	if !decodeJSON(value, &k.object) || k.object == nil {
 		return s, "the value of a shovel should be an object"
 	}
 	s.from.protocol = k.choice("src-protocol", protocol091, protocol10, protocolLocal)
@@ -89,7 +86,7 @@ func parseShovel(value string, isAdministrator bool) (s *shovel, problem string)
 	return s, k.finish()
 }
 
-func (e *shovelEnd) parse(k *shovelKeys, side string, isAdministrator bool) {
+func (e *shovelEnd) parse(k *keyReader, side string, isAdministrator bool) {
 	e.parseURIs(k, side+"-uri", isAdministrator)
 	if e.protocol == protocol10 {
 		if e.address = k.name(side + "-address"); e.address == "" {
@@ -104,7 +101,7 @@ func (e *shovelEnd) parse(k *shovelKeys, side string, isAdministrator bool) {
 	}
 }
 
-func (e *shovelEnd) parseURIs(k *shovelKeys, key string, isAdministrator bool) {
+func (e *shovelEnd) parseURIs(k *keyReader, key string, isAdministrator bool) {
 	_, value, ok := k.take(key)
 	if !ok {
 		k.fail("Key %q not found", key)
@@ -124,7 +121,7 @@ func (e *shovelEnd) parseURIs(k *shovelKeys, key string, isAdministrator bool) {
 	}
 }
 
-func (s *shovel) parseReconnectDelay(k *shovelKeys) {
+func (s *shovel) parseReconnectDelay(k *keyReader) {
 	s.reconnectDelay = shovelReconnectDelay
 	if _, value, ok := k.take("reconnect-delay"); ok {
 		number, _ := value.(json.Number)
@@ -133,12 +130,12 @@ func (s *shovel) parseReconnectDelay(k *shovelKeys) {
 			k.fail("reconnect-delay should be a number of seconds, or 0 for no reconnect")
 		}
 		if s.reconnectDelay = 0; seconds > 0 {
-			s.reconnectDelay = max(time.Duration(min(seconds, maxShovelDelay.Seconds())*float64(time.Second)), minShovelDelay)
+			s.reconnectDelay = max(time.Duration(min(seconds, maxShovelDelay.Seconds())*float64(time.Second)), minReconnectDelay)
 		}
 	}
 }
 
-func (s *shovel) parseSource(k *shovelKeys) {
+func (s *shovel) parseSource(k *keyReader) {
 	if s.from.protocol != protocol10 {
 		s.consumerArgs = k.table("src-consumer-args")
 		if s.from.queue == "" && s.from.exchange == nil {
@@ -168,7 +165,7 @@ func (s *shovel) parseSource(k *shovelKeys) {
 }
 
 // parseProperties reads dest-publish-properties. An empty string removes a property.
-func (s *shovel) parseProperties(outer *shovelKeys) {
+func (s *shovel) parseProperties(outer *keyReader) {
 	name, k := outer.nested("dest-publish-properties", "publish-properties")
 	defer outer.finishNested(name, k)
 	text := func(key string, field func(*amqp.Publishing) *string) {

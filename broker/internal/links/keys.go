@@ -10,14 +10,21 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// shovelKeys reads the keys of a JSON object. It remembers the first problem, and removes each key that
+// keyReader reads the keys of a JSON object. It remembers the first problem, and removes each key that
 // it has read, so that the unknown keys remain. A problem never quotes a value, which may hold a secret.
-type shovelKeys struct {
+type keyReader struct {
 	object  map[string]any
 	problem string
 }
 
-func (k *shovelKeys) fail(format string, args ...any) {
+// decodeJSON decodes a value as keyReader needs it, and reports whether the value fits the target.
+func decodeJSON(value string, target any) bool {
+	decoder := json.NewDecoder(strings.NewReader(value))
+	decoder.UseNumber()
+	return decoder.Decode(target) == nil
+}
+
+func (k *keyReader) fail(format string, args ...any) {
 	if k.problem == "" {
 		k.problem = fmt.Sprintf(format, args...)
 	}
@@ -25,7 +32,7 @@ func (k *shovelKeys) fail(format string, args ...any) {
 
 // take returns the first of the keys that is present, with its value. The later names are older names of
 // the same key.
-func (k *shovelKeys) take(names ...string) (name string, value any, ok bool) {
+func (k *keyReader) take(names ...string) (name string, value any, ok bool) {
 	for _, candidate := range names {
 		if v, present := k.object[candidate]; present && !ok {
 			name, value, ok = candidate, v, true
@@ -36,7 +43,7 @@ func (k *shovelKeys) take(names ...string) (name string, value any, ok bool) {
 }
 
 // text returns a string of at most maxName bytes, or nil if the key is absent.
-func (k *shovelKeys) text(key string) *string {
+func (k *keyReader) text(key string) *string {
 	_, value, ok := k.take(key)
 	if !ok {
 		return nil
@@ -49,7 +56,7 @@ func (k *shovelKeys) text(key string) *string {
 }
 
 // name returns a string that must not be empty, or "" if the key is absent.
-func (k *shovelKeys) name(key string) string {
+func (k *keyReader) name(key string) string {
 	s := k.text(key)
 	if s != nil && *s == "" {
 		k.fail("%s should not be empty", key)
@@ -65,7 +72,7 @@ func orEmpty(s *string) string {
 }
 
 // choice returns one of the given words. The first word is the default.
-func (k *shovelKeys) choice(key string, words ...string) string {
+func (k *keyReader) choice(key string, words ...string) string {
 	_, value, ok := k.take(key)
 	if word, _ := value.(string); slices.Contains(words, word) {
 		return word
@@ -76,7 +83,7 @@ func (k *shovelKeys) choice(key string, words ...string) string {
 	return words[0]
 }
 
-func (k *shovelKeys) flag(names ...string) bool {
+func (k *keyReader) flag(names ...string) bool {
 	name, value, ok := k.take(names...)
 	set, isFlag := value.(bool)
 	if ok && !isFlag {
@@ -86,7 +93,7 @@ func (k *shovelKeys) flag(names ...string) bool {
 }
 
 // whole returns a whole number from 0 to most.
-func (k *shovelKeys) whole(most int64, names ...string) (n int64, ok bool) {
+func (k *keyReader) whole(most int64, names ...string) (n int64, ok bool) {
 	name, value, ok := k.take(names...)
 	number, _ := value.(json.Number)
 	n, err := number.Int64()
@@ -97,24 +104,24 @@ func (k *shovelKeys) whole(most int64, names ...string) (n int64, ok bool) {
 }
 
 // nested returns the keys of an object inside this one. The caller must pass the result to finishNested.
-func (k *shovelKeys) nested(names ...string) (name string, inner *shovelKeys) {
+func (k *keyReader) nested(names ...string) (name string, inner *keyReader) {
 	name, value, ok := k.take(names...)
 	object, isObject := value.(map[string]any)
 	// Erlang and PHP print an empty object as [].
 	if list, isList := value.([]any); ok && !isObject && (!isList || len(list) > 0) {
 		k.fail("%s should be an object", name)
 	}
-	return name, &shovelKeys{object: object}
+	return name, &keyReader{object: object}
 }
 
-func (k *shovelKeys) finishNested(name string, inner *shovelKeys) {
+func (k *keyReader) finishNested(name string, inner *keyReader) {
 	if problem := inner.finish(); problem != "" {
 		k.fail("%s: %s", name, problem)
 	}
 }
 
 // texts returns an object whose values are strings. If known is not nil, it selects the names to keep.
-func (k *shovelKeys) texts(key string, known func(name string) bool) map[string]string {
+func (k *keyReader) texts(key string, known func(name string) bool) map[string]string {
 	_, inner := k.nested(key)
 	texts := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(inner.object)) {
@@ -129,12 +136,12 @@ func (k *shovelKeys) texts(key string, known func(name string) bool) map[string]
 }
 
 // table returns an object as an AMQP table.
-func (k *shovelKeys) table(key string) amqp.Table {
+func (k *keyReader) table(key string) amqp.Table {
 	_, inner := k.nested(key)
 	return k.field(key, inner.object).(amqp.Table)
 }
 
-func (k *shovelKeys) field(key string, value any) any {
+func (k *keyReader) field(key string, value any) any {
 	switch v := value.(type) {
 	case json.Number:
 		if n, err := v.Int64(); err == nil {
@@ -160,7 +167,7 @@ func (k *shovelKeys) field(key string, value any) any {
 
 // finish returns the first problem. An unknown key comes first, because a misspelled key often explains
 // the other problems.
-func (k *shovelKeys) finish() (problem string) {
+func (k *keyReader) finish() (problem string) {
 	if len(k.object) > 0 {
 		unknown := slices.Sorted(maps.Keys(k.object))
 		for i, name := range unknown {
