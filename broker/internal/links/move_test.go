@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,9 +17,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// moveTopology is a Metadata for one goroutine. It applies ops at once.
+// moveTopology is a Metadata that applies ops at once.
 type moveTopology struct {
 	t     *testing.T
+	mu    sync.Mutex
 	state *topology.State
 	index uint64
 }
@@ -37,10 +39,17 @@ func newMoveTopology(t *testing.T) *moveTopology {
 	return m
 }
 
-func (m *moveTopology) View(f func(*topology.State)) { f(m.state) }
-func (m *moveTopology) Version() uint64              { return m.index }
+func (m *moveTopology) View(f func(*topology.State)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f(m.state)
+}
+
+func (m *moveTopology) Version() uint64 { return m.index }
 
 func (m *moveTopology) Change(_ context.Context, ops []byte) ([]topology.OpResult, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.index++
 	return nil, m.state.Apply(m.index, topology.AppendSubmission(topology.AppendBatch(nil, 0), 1, m.index, ops), new(topology.Effects))
 }
@@ -84,7 +93,9 @@ func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
 		ended := make(chan error)
 		go func() { ended <- m.run(batch) }()
 		synctest.Wait()
-		if got := Moves(m.state)[0]; got.State != httpapi.MoveStopped || got.Moved != 19 || got.Refused != 1 || got.Waiting != "" {
+		var moves []httpapi.Move
+		m.View(func(s *topology.State) { moves = Moves(s) })
+		if got := moves[0]; got.State != httpapi.MoveStopped || got.Moved != 19 || got.Refused != 1 || got.Waiting != "" {
 			t.Errorf("the move is %+v, want it stopped with the counts of both batches", got)
 		}
 		if want := []string{"..30", "10..30", "10..30"}; !slices.Equal(asked, want) {
