@@ -174,6 +174,11 @@ type cable struct {
 }
 
 func newCable(t *testing.T, b *broker.Broker) *cable {
+	return newChangingCable(t, b, func(sent io.Reader) io.Reader { return sent })
+}
+
+// newChangingCable returns a cable that passes the clients' bytes through change.
+func newChangingCable(t *testing.T, b *broker.Broker, change func(io.Reader) io.Reader) *cable {
 	c, address := &cable{Listener: bt.ListenLoopback(t)}, b.AMQPAddr().String()
 	var goroutines sync.WaitGroup
 	goroutines.Go(func() {
@@ -188,7 +193,7 @@ func newCable(t *testing.T, b *broker.Broker) *cable {
 			c.closeIfCut()
 			c.mu.Unlock()
 			goroutines.Go(func() { io.Copy(near, far); near.Close() })
-			goroutines.Go(func() { io.Copy(far, near); far.Close() })
+			goroutines.Go(func() { io.Copy(far, change(near)); far.Close() })
 		}
 	})
 	t.Cleanup(func() {
