@@ -86,9 +86,11 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 	}
 	var err error
 	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
-		if end.Connection, err = amqp.Open(&headerWrapper{socket: s}, config); err != nil {
+		wrapper := &headerWrapper{socket: s}
+		if end.Connection, err = amqp.Open(wrapper, config); err != nil {
 			return end.explainHandshake(err)
 		}
+		wrapper.frameMax.Store(int64(end.Connection.Config.FrameSize))
 		end.Channel, err = end.Connection.Channel()
 		return explain(err)
 	})

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"io"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
@@ -27,9 +28,17 @@ const (
 // this process, so a publisher can't use it to slip bytes into a link's frames.
 var wrappedHeader = rand.Text()
 
+// unreadableHeaders replaces a table that the library would refuse even after wrapping. The pump never
+// publishes a message with this table.
+func unreadableHeaders(amqp.RawTable) []byte {
+	return append(append([]byte{byte(len(wrappedHeader))}, wrappedHeader...), 't', 1)
+}
+
 // headerWrapper is a socket for amqp091-go.
 type headerWrapper struct {
 	*socket
+	// frameMax is the library's limit, or 0. A broker exceeds it when it adds a header to a full frame.
+	frameMax atomic.Int64
 
 	// The library's reader owns these fields.
 	frame   []byte // the current frame's head, or a whole content header
@@ -80,6 +89,9 @@ func (w *headerWrapper) readFrame() error {
 		return err
 	}
 	w.unread = changeHeaders(w.frame, wrapHeaders)
+	if limit := w.frameMax.Load(); limit > 0 && int64(len(w.unread)) > limit {
+		w.unread = changeHeaders(w.frame, unreadableHeaders)
+	}
 	return nil
 }
 
@@ -166,7 +178,7 @@ func wrapHeaders(table amqp.RawTable) []byte {
 	for count := 0; len(table) > 0; count++ {
 		name, field, rest, ok := table.Cut()
 		if !ok {
-			return nil
+			return unreadableHeaders(nil)
 		}
 		entry := table[:len(table)-len(rest)]
 		interpreted := string(name) == "CC" || len(name) > 2 && string(name[:2]) == "x-"
@@ -175,6 +187,9 @@ func wrapHeaders(table amqp.RawTable) []byte {
 		} else {
 			wrapped = append(wrapped, entry...)
 		}
+	}
+	if !libraryDecodes(amqp.RawField{Type: 'F', Bytes: kept}, 0) {
+		return unreadableHeaders(nil)
 	}
 	kept = append(append(append(kept, byte(len(wrappedHeader))), wrappedHeader...), 'x')
 	return append(binary.BigEndian.AppendUint32(kept, uint32(len(wrapped))), wrapped...)

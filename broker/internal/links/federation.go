@@ -146,7 +146,7 @@ func (l *federationLink) checkUpstreamSite(there topology.Site) error {
 }
 
 // checkTrust refuses trust-user-id unless the owner may publish under other users' names. Without this
-// check the link would fail only later, at the first message with a user id.
+// check the link could not keep the user ids.
 func (l *federationLink) checkTrust(a *Attempt) (err error) {
 	a.Config.Metadata.View(func(s *topology.State) {
 		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
@@ -161,6 +161,7 @@ func (l *federationLink) checkTrust(a *Attempt) (err error) {
 func (l *federationLink) pump(from, to *End, queue string, rewrite func(*amqp.Delivery, *Outgoing) bool) *Pump {
 	return &Pump{
 		From: from, To: to, Queue: queue, ConsumerTag: l.consumerTag, Prefetch: l.prefetch, AckMode: l.ackMode,
+		TrustsUserID: l.trustUserID, // See checkTrust.
 		Rewrite: func(d *amqp.Delivery, out *Outgoing) bool {
 			if !l.trustUserID {
 				out.UserId = ""

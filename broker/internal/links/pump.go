@@ -32,7 +32,7 @@ const maxPrefetch = 1<<16 - 1
 
 // Pump consumes from a queue at one end, publishes at the other end, and acks. It keeps the order of
 // the messages, and has up to Prefetch of them in flight. If the destination refuses a message, the
-// pump waits and publishes the message again.
+// pump waits and publishes the message again, or sets the message aside (pump_aside.go).
 type Pump struct {
 	// From and To must be two connections: a pump that holds many bytes stops reading From.
 	From, To *End
@@ -43,6 +43,8 @@ type Pump struct {
 	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
 	Prefetch int
 	AckMode  AckMode
+	// TrustsUserID says that the destination is known to accept every user_id.
+	TrustsUserID bool
 	// Limit, if not 0, is the number of messages after which Run returns nil. The source delivers no more
 	// than that number.
 	Limit int

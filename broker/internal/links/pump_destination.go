@@ -12,24 +12,57 @@ import (
 type publisher struct {
 	*watchedChannel
 	confirms bool
+	// movesUserID is set if the destination would refuse another user's name in user_id. Without confirms
+	// it is set from the start, because the refusal would lose messages.
+	movesUserID bool
+	// These fields describe the messages that were published on the current channel.
+	largestBody       int
+	sentForeignUserID bool
 	// returns has room for every message in flight, because the library drops a return that finds no room.
 	returns chan amqp.Return
 }
 
 func (p *Pump) openDestination(a *Attempt) (*publisher, error) {
-	ch, err := p.To.openChannel()
-	if err != nil {
-		return nil, err
-	}
 	p.To.watchBlocked.Do(func() { go reportBlocked(a, p.To.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))) })
-	to := &publisher{watchedChannel: ch, confirms: p.AckMode == OnConfirm}
-	if to.confirms {
-		to.returns = ch.NotifyReturn(make(chan amqp.Return, min(p.prefetch(), maxWindow)))
-		if err := ch.Confirm(false); err != nil {
-			return nil, ch.explain(err)
-		}
+	to := &publisher{confirms: p.AckMode == OnConfirm, movesUserID: p.AckMode != OnConfirm && !p.TrustsUserID}
+	return to, to.open(p.To, min(p.prefetch(), maxWindow))
+}
+
+func (p *publisher) open(e *End, window int) error {
+	ch, err := e.openChannel()
+	if err != nil {
+		return err
 	}
-	return to, nil
+	p.watchedChannel, p.largestBody, p.sentForeignUserID = ch, 0, false
+	if !p.confirms {
+		return nil
+	}
+	p.returns = ch.NotifyReturn(make(chan amqp.Return, window))
+	return ch.explain(ch.Confirm(false))
+}
+
+func (p *publisher) mayRefuse(m *message) bool {
+	return p.confirms && !m.dropped &&
+		(len(m.out.Body) > p.largestBody || !p.sentForeignUserID && p.hasForeignUserID(&m.out))
+}
+
+func (p *publisher) hasForeignUserID(o *Outgoing) bool {
+	return o.UserId != "" && o.UserId != p.end.User
+}
+
+// refusal relies on the code 406, with which a broker refuses a message's size, properties or headers.
+func (p *publisher) refusal() string {
+	if !p.confirms || p.failure() == nil || p.reason == nil || p.reason.Code != amqp.PreconditionFailed {
+		return ""
+	}
+	return p.reason.Reason
+}
+
+func (p *publisher) reopen() (adapted bool, err error) {
+	if !p.movesUserID && strings.Contains(p.refusal(), "user_id property") {
+		p.movesUserID, adapted = true, true
+	}
+	return adapted, p.open(p.end, cap(p.returns))
 }
 
 // reportBlocked shows the destination's alarms in the link's status. It ends with the connection.
@@ -52,6 +85,13 @@ func (p *publisher) publish(messages []*message) error {
 				continue
 			}
 			o := &m.out
+			p.largestBody = max(p.largestBody, len(o.Body))
+			if p.hasForeignUserID(o) {
+				if p.sentForeignUserID = true; p.movesUserID {
+					o.SetHeader("x-original-user-id", o.UserId)
+					o.UserId = ""
+				}
+			}
 			confirm, err := p.PublishWithDeferredConfirm(o.Exchange, o.Key, p.confirms && o.isMandatory(), false, o.Publishing)
 			if err != nil {
 				return err
@@ -91,15 +131,6 @@ func (p *publisher) takeReturns(messages []*message) (reason string, err error) 
 		}
 	}
 	return reason, err
-}
-
-// failure adds advice to the one refusal that a message's own properties commonly cause.
-func (p *publisher) failure() error {
-	err := p.watchedChannel.failure()
-	if err != nil && strings.Contains(err.Error(), "user_id property") {
-		return fmt.Errorf("%w: give that user the tag impersonator, or overwrite the property user_id", err)
-	}
-	return err
 }
 
 func (p *publisher) close() {

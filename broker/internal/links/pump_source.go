@@ -66,15 +66,31 @@ func (c *consumer) consume(prefetch int) (<-chan *message, error) {
 // admit turns a delivery into the message to publish.
 func (p *Pump) admit(d *amqp.Delivery, once *once) *message {
 	stamp := once.take(d.Headers)
-	m := &message{tag: d.DeliveryTag, size: len(d.Body) + fieldSize(d.Headers), out: outgoingOf(d)}
+	m := &message{tag: d.DeliveryTag, out: outgoingOf(d)}
 	m.dropped = p.Rewrite != nil && !p.Rewrite(d, &m.out)
 	m.out.Headers = once.mark(m.out.Headers, stamp)
+	frame := headerFrameSize(&m.out.Publishing)
+	m.size = len(d.Body) + frame
+	switch {
+	case m.dropped:
+	case d.Headers[wrappedHeader] == true:
+		m.unfit = "a message has more headers than the link can read"
+	case p.To != nil && p.To.Connection.Config.FrameSize > 0 && frame > p.To.Connection.Config.FrameSize:
+		m.unfit = "a message's headers exceed the destination's frame_max" // The destination would close the connection.
+	}
 	return m
 }
 
-// fieldSize estimates the memory of a header's value.
+// headerFrameSize returns an upper bound for the size of a message's content header.
+func headerFrameSize(p *amqp.Publishing) int {
+	const fixed = 64 // the frame's head and end, the lengths, the numbers, and the name x-original-user-id
+	return fixed + fieldSize(p.Headers) + len(p.ContentType) + len(p.ContentEncoding) + len(p.CorrelationId) +
+		len(p.ReplyTo) + len(p.Expiration) + len(p.MessageId) + len(p.Type) + len(p.UserId) + len(p.AppId)
+}
+
+// fieldSize returns an upper bound for the encoded size of a header's value.
 func fieldSize(value any) int {
-	size := 32
+	size := 10 // the length of the name, the type, and a number or a length
 	switch v := value.(type) {
 	case string:
 		size += len(v)

@@ -3,6 +3,8 @@ package links
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -29,6 +31,8 @@ type message struct {
 	dropped  bool         // by Pump.Rewrite
 	confirm  confirmation // nil if the message is not published
 	returned bool
+	unfit    string // why the destination can never take the message, or ""
+	isAside  bool   // see pump_aside.go
 }
 
 // confirmation is the destination's answer to one publish. A lost connection counts as a nack.
@@ -91,12 +95,19 @@ type destination interface {
 	takeReturns([]*message) (reason string, err error)
 	failed() <-chan struct{}
 	failure() error
+	// mayRefuse reports whether a message could cause a refusal that no earlier message has ruled out. The
+	// pump first awaits the earlier confirms: a refusal would lose them, and those messages would pass twice.
+	mayRefuse(*message) bool
+	// refusal returns the broker's reason if the failure concerns only one message, or "".
+	refusal() string
+	// reopen ends such a failure. It reports whether publish now avoids the refusal.
+	reopen() (adapted bool, err error)
 	// abort closes the socket.
 	abort()
 }
 
 // transfer is the state of one run of a pump. One goroutine owns it. A message passes through incoming,
-// flight and acks; a refused message goes from flight to refused, and back to flight.
+// flight and acks; a message that must wait goes to refused, and from there to flight.
 type transfer struct {
 	*Pump
 	attempt *Attempt
@@ -107,9 +118,11 @@ type transfer struct {
 	credit     int             // the consumer's prefetch count
 	cancelling bool
 	flight     []*message // in the order of publishing
-	refused    []*message // Invariant: older than all messages in incoming, and newer than all in flight.
-	acks       []ack      // not yet sent
-	settled    int        // messages that acks stands for
+	refused    []*message // Invariant: older than all in incoming, and newer than all in flight, unless set aside.
+	alone      *message   // the last published message, if no other was in flight
+	aside      aside
+	acks       []ack // not yet sent
+	settled    int   // messages that acks stands for
 
 	// window bounds flight. It starts at 1, and grows with each confirm. So if one message makes the
 	// destination close the channel, the next attempts don't pass the messages before it again and again.
@@ -121,7 +134,7 @@ type transfer struct {
 // transfer passes messages from one end to the other, and closes the source.
 func (p *Pump) transfer(ctx context.Context, a *Attempt, from source, to destination) error {
 	t := &transfer{Pump: p, attempt: a, from: from, to: to, window: 1}
-	p.Acked = 0
+	t.aside.unrouted, p.Acked = map[route][]*message{}, 0
 	var err error
 	for err == nil && (p.Limit == 0 || p.Acked < p.Limit) && !base.IsClosed(p.Until) {
 		err = t.consume(ctx)
@@ -143,10 +156,13 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	}
 	t.attempt.Running(t.from.exactlyOnce())
 	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 {
-		if err := t.step(ctx); err != nil {
-			return err
+		if err = t.step(ctx); err == nil {
+			err = t.collectConfirms(ctx)
 		}
-		if err := t.collectConfirms(ctx); err != nil {
+		if err != nil && ctx.Err() == nil && t.to.refusal() != "" {
+			err = t.resume(t.to.refusal())
+		}
+		if err != nil {
 			return err
 		}
 		if err := t.sendAcks(); err != nil {
@@ -155,6 +171,9 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	}
 	if !t.cancelling {
 		return atSource(cmp.Or(t.from.failure(), t.from.cancelled()))
+	}
+	if t.Limit > 0 && t.aside.count > 0 {
+		return errors.New(t.aside.reason) // Another consumer would take newer messages in their place.
 	}
 	return nil
 }
@@ -165,6 +184,9 @@ func (t *transfer) step(ctx context.Context) error {
 		return err
 	}
 	room := min(t.window-len(t.flight), maxBatch)
+	if len(t.flight) > 0 && len(t.refused) > 0 && t.to.mayRefuse(t.refused[0]) {
+		room = 0
+	}
 	if n := min(room, len(t.refused)); n > 0 {
 		batch := t.refused[:n:n]
 		t.refused = t.refused[n:]
@@ -196,6 +218,8 @@ func (t *transfer) step(ctx context.Context) error {
 		return t.publish(batch)
 	case <-until:
 		t.cancel()
+	case <-t.aside.retry:
+		t.retryRoutes()
 	case <-answered:
 	case <-t.from.failed():
 	case <-t.to.failed():
@@ -212,12 +236,24 @@ func (t *transfer) cancel() {
 }
 
 func (t *transfer) publish(batch []*message) error {
+	batch = slices.DeleteFunc(batch, t.divert)
+	for i, m := range batch {
+		if len(t.flight)+i > 0 && t.to.mayRefuse(m) {
+			batch, t.refused = batch[:i], slices.Concat(batch[i:], t.refused)
+			break
+		}
+	}
+	if len(batch) == 0 {
+		return nil
+	}
 	for _, m := range batch {
 		if m.confirm, m.returned = nil, false; m.dropped {
 			m.confirm = confirmed
 		}
 	}
-	t.flight = append(t.flight, batch...)
+	if t.flight, t.alone = append(t.flight, batch...), nil; len(t.flight) == 1 {
+		t.alone = batch[0]
+	}
 	if err := t.from.check(); err != nil {
 		return atSource(err)
 	}
@@ -254,7 +290,7 @@ func (t *transfer) collectConfirms(ctx context.Context) error {
 	t.flight = t.flight[n:]
 	if t.pause > 0 {
 		t.pause = 0
-		t.attempt.waiting("")
+		t.attempt.waiting(t.aside.reason)
 	}
 	if t.window > 1 || time.Since(t.lastRefusal) > singleFileTime {
 		t.window = min(t.window+n, t.prefetch(), maxWindow)
@@ -262,8 +298,12 @@ func (t *transfer) collectConfirms(ctx context.Context) error {
 	return nil
 }
 
-// settle prepares the ack of a message. isOldest says that no older message is unsettled.
+// settle prepares the ack of a message. isOldest says that no older message is in flight or refused.
 func (t *transfer) settle(m *message, isOldest bool) {
+	isOldest = isOldest && t.aside.count == 0
+	if m.isAside {
+		t.settleAside(m)
+	}
 	if last := len(t.acks) - 1; isOldest && last >= 0 && t.acks[last].multiple {
 		t.acks[last].tag = m.tag
 	} else {
@@ -322,7 +362,8 @@ func (t *transfer) sortFlight() (reason string, err error) {
 	return reason, err
 }
 
-// backOff handles a nack or a return, and pauses before the refused messages are published again.
+// backOff handles a nack or a return. It sets aside the messages that an exchange has returned, and pauses
+// before the other refused messages are published again.
 func (t *transfer) backOff(ctx context.Context) error {
 	reason, err := t.sortFlight()
 	if err != nil && t.Redeclare != nil {
@@ -333,6 +374,16 @@ func (t *transfer) backOff(ctx context.Context) error {
 	}
 	if err := t.sendAcks(); err != nil {
 		return err
+	}
+	t.refused = slices.DeleteFunc(t.refused, func(m *message) bool {
+		unrouted := m.returned && m.out.Exchange != ""
+		if unrouted {
+			t.awaitRoute(m, reason)
+		}
+		return unrouted
+	})
+	if !slices.ContainsFunc(t.refused, func(m *message) bool { return m.confirm != nil }) {
+		return nil
 	}
 	t.attempt.waiting(cmp.Or(reason, "the destination refuses messages: its queue is full or unavailable"))
 	t.window, t.lastRefusal, t.pause = 1, time.Now(), min(max(2*t.pause, minPause), maxPause)
@@ -355,5 +406,13 @@ func (t *transfer) abandon() {
 	_ = t.sendAcks() // The source requeues whatever stays unacked.
 	for _, m := range t.refused {
 		t.from.release(m)
+	}
+	for _, m := range t.aside.due {
+		t.from.release(m)
+	}
+	for _, waiting := range t.aside.unrouted {
+		for _, m := range waiting[1:] {
+			t.from.release(m)
+		}
 	}
 }

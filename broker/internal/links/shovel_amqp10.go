@@ -312,5 +312,8 @@ func (s *sender) publish(messages []*message) error {
 	return nil
 }
 
+func (s *sender) mayRefuse(*message) bool                { return false }
+func (s *sender) refusal() string                        { return "" }
+func (s *sender) reopen() (bool, error)                  { return false, s.failure() }
 func (s *sender) hasReturns() bool                       { return false }
 func (s *sender) takeReturns([]*message) (string, error) { return "", nil }

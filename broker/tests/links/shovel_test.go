@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -168,24 +167,6 @@ func TestAShovelWaitsForAFullQueue(t *testing.T) {
 	r.ExpectEmpty("out")
 }
 
-func TestAShovelKeepsAMessageThatNoQueueTakes(t *testing.T) {
-	t.Parallel()
-	r := newShovelRig(t)
-	r.Declare("out", nil)
-	r.Bind("out", "bound", "amq.direct")
-	for i, key := range []string{"bound", "bound", "bound", "unbound", "bound", "bound"} {
-		r.Bind("in", key, "amq.topic")
-		r.Send("amq.topic", key, amqp091.Publishing{Body: fmt.Append(nil, i)})
-	}
-	r.put(`"src-queue":"in","dest-exchange":"amq.direct"`)
-	r.await(httpapi.LinkRunning, "routes the key 'unbound' to no queue")
-	r.Bind("out", "unbound", "amq.direct")
-	bt.AwaitEmpty(t, r.broker, "in")
-	got := strings.Fields(r.Take("out", 10))
-	slices.Sort(got)
-	bt.ExpectMessages(t, "out", got, bt.Numbers(6))
-}
-
 func TestAShovelLosesNothingWhenItsDestinationIsDeleted(t *testing.T) {
 	t.Parallel()
 	const total = 1000
@@ -241,7 +222,6 @@ func TestAShovelSaysWhyItFails(t *testing.T) {
 	r := newShovelRig(t)
 	address, silent := r.broker.AMQPAddr().String(), bt.ListenLoopback(t)
 	defer silent.Close()
-	r.PublishConfirmed("in", amqp091.Publishing{UserId: "guest"})
 	bt.AddUser(t, r.broker, ".*", ".*", ".*")
 	for uri, why := range map[string]string{
 		"amqp://u:secret@" + bt.FreeAddress(t):                                 "is down or unreachable: connect: connection refused",
@@ -249,7 +229,6 @@ func TestAShovelSaysWhyItFails(t *testing.T) {
 		"amqp://u:u@" + address + "/nowhere":                                   "nowhere",
 		"amqp://u:secret@" + silent.Addr().String() + "?connection_timeout=50": "did not answer within 50ms",
 		"amqps://u:secret@" + address:                                          "TLS handshake",
-		"amqp://u:u@" + address:                                                "give that user the tag impersonator",
 	} {
 		r.put(`"src-queue":"in","dest-uri":%q,"dest-queue":"out"`, uri)
 		if link := r.await(httpapi.LinkTerminated, why); !strings.HasPrefix(link.Reason, "destination amqp") || strings.Contains(fmt.Sprint(link), "secret") {
@@ -258,9 +237,6 @@ func TestAShovelSaysWhyItFails(t *testing.T) {
 	}
 	r.put(`"src-queue":"in","dest-queue":"absent","dest-predeclared":true`)
 	r.await(httpapi.LinkTerminated, "no queue 'absent'")
-	if n := r.Messages("out"); n != 0 || bt.Queue(t, r.broker, "in").Messages != 1 {
-		t.Errorf(bt.BrokenPromise+"the destination has %d messages, want the message to stay in the source", n)
-	}
 }
 
 func TestALocalEndFollowsItsOwnersPermissions(t *testing.T) {

@@ -49,6 +49,23 @@ func TestAShovelWaitsForRabbitMQ(t *testing.T) {
 	expect(t, theirs.consume("out"), bodies...)
 }
 
+// RabbitMQ closes the channel at another user's user_id, and at an expiration that is not a number.
+func TestAShovelContinuesAfterRabbitMQRefusesAMessage(t *testing.T) {
+	t.Parallel()
+	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
+	ours.declareQueue("in")
+	theirs.declareQueue("out")
+	bodies := numbered("m", 300)
+	ours.publish("", "in", bodies...)
+	const shovel = `{"src-uri":"amqp:///%s","src-queue":"in","dest-uri":%q,"dest-queue":"out","reconnect-delay":0,"dest-publish-properties":{%s}}`
+	ours.putParameter("shovel", "s", shovel, ours.vhost, theirs.uri(), `"expiration":"never"`)
+	ours.awaitAnswer("links/VHOST", "stay unacked at the source", true)
+	ours.putParameter("shovel", "s", shovel, ours.vhost, theirs.uri(), `"user_id":"other"`)
+	if d := expect(t, theirs.consume("out"), bodies...); d.Headers["x-original-user-id"] != "other" {
+		t.Errorf("got the headers %v, want the user id in x-original-user-id", d.Headers)
+	}
+}
+
 // Messages go to RabbitMQ, from queue to queue there, and back. RabbitMQ's ends speak AMQP 1.0.
 func TestShovelsWithAMQP10Ends(t *testing.T) {
 	t.Parallel()
