@@ -10,7 +10,12 @@ import (
 type PublishOp struct {
 	Queues     []entry.QueueID
 	head, tail []byte // the bytes before the queue count, and after the queue ids
+	producer   int    // how many bytes at the start of head hold the producer and the sequence
 }
+
+// DropProducer makes Append omit the producer and the sequence, so that the publish never counts as
+// a duplicate.
+func (p *PublishOp) DropProducer() { p.head, p.producer = p.head[p.producer:], 0 }
 
 // Append appends the op with only the given queues.
 func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
@@ -34,6 +39,9 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 		behind := int(op.Offset) - uvarintSize(uint64(op.Size))
 		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
 		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]
+		if op.Sequence > 0 {
+			p.producer = 1 + len(op.producer) + uvarintSize(op.Sequence)
+		}
 		fn(&p)
 	}
 	return b.Err()

@@ -85,6 +85,10 @@ func (s *State) Checkpoint(to io.Writer) error {
 			b = AppendRelocateQueue(b[:0], q.ID, settledIn(q.Group), at)
 			w.record(b, nil)
 		}
+		if q.Arrival != 0 {
+			b = binary.LittleEndian.AppendUint64(append(b[:0], byte(opArrival)), uint64(q.ID))
+			w.record(binary.AppendUvarint(b, q.Arrival), nil)
+		}
 	}
 	s.checkpointBindings(w, names, queues)
 	s.checkpointUsers(w)
@@ -258,12 +262,18 @@ func badNumber(err error) error {
 
 func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 	r := varint.NewReader(b)
-	if kind == opSession {
+	switch kind {
+	case opSession:
 		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
 		s.sessions[id] = sequence
 		return r.Done(ErrMalformed)
-	}
-	switch kind {
+	case opArrival:
+		q := s.queues[entry.QueueID(r.Uint64())]
+		if q == nil {
+			return fmt.Errorf("%w: arrival of an unknown queue", ErrMalformed)
+		}
+		q.Arrival = r.Uvarint()
+		return r.Done(ErrMalformed)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
 		opPutOwnedParameter, opAssignLink, opWithdrawBroker:
 	default:

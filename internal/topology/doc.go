@@ -43,6 +43,6 @@
 // only on the state, so equal states have equal checkpoints:
 //
 //	magic "MQTOPO" | version (1 byte) | applied index
-//	record: kind (1 byte: an op's code, or the code for a session) | length | fields
+//	record: kind (1 byte: an op's code, or the code for a session or an arrival) | length | fields
 //	end:    kind 0 | number of records
 package topology

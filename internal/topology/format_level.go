@@ -38,7 +38,7 @@ import (
 //	    Member.Announced: each broker writes its own address into the member list
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
-//	    moves of messages (move.go)
+//	    moves of messages (move.go), and Queue.Arrival
 //	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
 const FormatLevel = 3
 

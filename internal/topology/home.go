@@ -51,6 +51,9 @@ func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	q := new(Queue)
 	*q = *old
 	q.Group, q.Next, q.Former = o.to.Group, o.to.Next, o.to.Former
+	if q.Group != old.Group && s.formatLevel >= LinkLevel {
+		q.Arrival = s.applied
+	}
 	s.replace(old, q)
 	fx.QueuesRelocated = append(fx.QueuesRelocated, RelocatedQueue{old, q})
 	if s.hadPolicies { // The new group may have missed a policy change.

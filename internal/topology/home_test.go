@@ -66,3 +66,29 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 		t.Errorf("%d queues in the new group, %d in the old one, want 1 and 0", d.state.QueuesIn(2), d.state.QueuesIn(before.Group))
 	}
 }
+
+// Older releases can't read the record of an arrival, so it must not exist below LinkLevel.
+func TestAQueuesArrivalIsRecordedFromLinkLevelOn(t *testing.T) {
+	d := newDriver(t)
+	q := d.queue("q")
+	away := settledIn(q.Group + 1)
+	if moved := d.do(AppendRelocateQueue(nil, q.ID, q.Home(), away)).Queue; moved.Arrival != 0 {
+		t.Errorf("the arrival below LinkLevel is %d, want 0", moved.Arrival)
+	}
+	d.do(AppendRaiseFormatLevel(nil, LinkLevel))
+	back := Home{Group: q.Group, Former: away.Group}
+	d.do(AppendRelocateQueue(nil, q.ID, away, back))
+	want := d.state.Applied()
+	d.do(AppendRelocateQueue(nil, q.ID, back, q.Home()))
+	var checkpoint strings.Builder
+	if err := d.state.Checkpoint(&checkpoint); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := Restore(strings.NewReader(checkpoint.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := restored.Queue("/", "q").Arrival; got != want {
+		t.Errorf("the restored arrival is %d, want %d", got, want)
+	}
+}

@@ -51,6 +51,7 @@ const (
 	opAssignLink         opCode = 40
 	opWithdrawBroker     opCode = 41
 	opUpdateMove         opCode = 42
+	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
 )
 
 // op is one change, decoded.

@@ -14,7 +14,10 @@ type Queue struct {
 	Group entry.GroupID
 	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
 	Next, Former entry.GroupID
-	Vhost, Name  string
+	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its
+	// group since the cluster reached LinkLevel.
+	Arrival     uint64
+	Vhost, Name string
 	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
 	// does the same.
 	Durable, Exclusive, AutoDelete bool

@@ -26,6 +26,7 @@
 //	  to publishers
 //	tx.*                                    tx.go
 //	relocation of a queue (not a method)    relocation.go
+//	idempotent producers (not a method)     producer.go
 //	exactly once for links (not a method)   identity.go
 //
 // # Goroutines of a connection

@@ -79,12 +79,12 @@ func (b *groupBuffer) requireQuorum(quorum replicate.Quorum) {
 }
 
 // enqueue appends a whole publish to the ops.
-func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueID, exchange, key, properties, body []byte) {
+func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, properties, body []byte) {
 	if b.ops == nil {
 		b.ops = raftgroup.TakeOps()
 	}
-	b.ops = b.conn.appendProducer(b.ops, o, len(queues))
-	b.ops = queueargs.AppendPublish(b.ops, queues, exchange, key, properties, len(body))
+	b.ops = b.conn.appendProducer(b.ops, o, r, t)
+	b.ops = queueargs.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
 	b.markDirty()

@@ -1,14 +1,9 @@
 package amqpserver
 
 import (
-	"bytes"
-	"strconv"
-
-	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // This file is the server's side of links that pass each message exactly once: see entry.Identity.
@@ -87,35 +82,4 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	}
 	content.Properties = ids.properties
 	return content, nil
-}
-
-// maxLinkProducer is the length of the longest name that counts as a link's producer. It leaves room
-// for the suffix of appendLinkProducer.
-const maxLinkProducer = 128
-
-func isLinkProducer(name []byte) bool {
-	return len(name) <= maxLinkProducer && bytes.HasPrefix(name, []byte(entry.LinkProducerPrefix))
-}
-
-// appendLinkProducer appends a link's producer for a publish to several queues of one group. The name
-// gets their number as a suffix, because a group keeps one record for all its queues. Suppose that one
-// group stored a message and another did not. If the second group's queue is then relocated to the
-// first group, the retry must not count as a duplicate there. The ids of the queues would be more
-// exact than their number, but a topic exchange could then need a producer for each message.
-func appendLinkProducer(ops []byte, vhost, user string, o *queueargs.PublishOptions, queues int) []byte {
-	name := append(make([]byte, 0, 2*maxLinkProducer), o.Producer...)
-	name = strconv.AppendInt(append(name, '/'), int64(queues), 10)
-	return queue.AppendProducerSequence(ops, vhost, user, name, o.Sequence)
-}
-
-// withoutLinkProducer returns a publish's properties without the producer headers, if a link set
-// those headers. A consumer that publishes such a message again with all its headers would otherwise
-// lose the message as a duplicate, although that consumer never chose to use producers. The result
-// is valid until the next call. REQUIRES: the publish has a producer.
-func (c *connection) withoutLinkProducer(properties amqp.RawProperties, producer []byte) amqp.RawProperties {
-	if !isLinkProducer(producer) {
-		return properties
-	}
-	c.linkProperties = queueargs.AppendWithoutProducer(c.linkProperties[:0], properties)
-	return c.linkProperties
 }

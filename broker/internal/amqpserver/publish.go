@@ -220,22 +220,6 @@ func (ch *channel) contentBody(payload []byte) error {
 	return ch.enqueue(in.properties, in.assembled)
 }
 
-// appendProducer appends the producer and sequence of the next publish, if the producer is
-// idempotent. queues is the number of the publish's queues in the group.
-func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions, queues int) []byte {
-	if o.Sequence == 0 {
-		return ops
-	}
-	user := c.user
-	if c.server.metadata.FormatLevel() < 1 {
-		user = "" // At format level 0, a producer's identity does not include the user.
-	}
-	if queues > 1 && isLinkProducer(o.Producer) {
-		return appendLinkProducer(ops, c.vhost, user, o, queues)
-	}
-	return o.AppendProducerSequence(ops, c.vhost, user)
-}
-
 // assemble prepares for a multi-frame body. If the message goes to one group, the body is assembled
 // directly after the head of its op, so that the op can be submitted without copying the body again.
 func (ch *channel) assemble() {
@@ -249,7 +233,7 @@ func (ch *channel) assemble() {
 		// The message will be counted and dropped, so its body is not needed.
 	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
 		in.target = &in.route.targets[0]
-		in.assembled = ch.conn.appendProducer(raftgroup.TakeOps(), &in.options, len(in.target.queues))
+		in.assembled = ch.conn.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target)
 		in.assembled = queueargs.AppendPublish(in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
 	default:
 		in.assembled = make([]byte, 0, min(in.size, flushBytes))
@@ -292,7 +276,7 @@ func (ch *channel) enqueue(properties, body []byte) error {
 		if tag != 0 {
 			t.buffer.requireQuorum(t.required(options.MinQuorum))
 		}
-		t.buffer.enqueue(&options, t.queues, r.exchange, r.key, properties, body)
+		t.buffer.enqueue(&options, r, t, properties, body)
 		if tag != 0 {
 			t.buffer.confirmTo(&ch.confirms, tag, shared)
 		}

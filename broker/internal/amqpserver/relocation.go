@@ -302,7 +302,7 @@ func (o *outbox) isClosing() bool {
 func (c *connection) followRoute(r *route) *route {
 	for r.relocations != c.server.metadata.Relocations() {
 		next := *r
-		next.relocations, next.relocating, next.targets = c.server.metadata.Relocations(), false, nil
+		next.relocations, next.relocating, next.targets, next.movable = c.server.metadata.Relocations(), false, nil, 0
 		same := true
 		for i := range r.targets {
 			for _, id := range r.targets[i].queues {
@@ -354,6 +354,10 @@ func (tx *transaction) followQueues(c *connection) {
 // Otherwise it handles only the queues that did not. It reports whether one of the handled queues is
 // about to be relocated.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
+	if relocated && tx.fansOut {
+		// The new group may get the same publish for another queue, and would drop one as a duplicate.
+		o.DropProducer()
+	}
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {
 		q := c.currentRecord(&topology.Queue{ID: id, Group: from.buffer.id})

@@ -28,6 +28,7 @@ type route struct {
 	// list of targets.
 	byHeaders bool
 	fanout    uint64          // number of queues
+	movable   int             // number of queues that can be relocated: those on disk
 	counts    *exchangeCounts // nil if the exchange isn't counted
 }
 
@@ -36,6 +37,8 @@ type target struct {
 	buffer *groupBuffer
 	queues []entry.QueueID
 	quorum replicate.Quorum // the strongest ack quorum among the queues
+	// arrival is the highest topology.Queue.Arrival among the queues.
+	arrival uint64
 }
 
 // size returns the memory used by the route's queue ids, in bytes.
@@ -188,12 +191,16 @@ func (r *route) add(c *connection, q *topology.Queue) error {
 		return notHere(q)
 	}
 	quorum := c.server.quorums.Load().OfQueue(q)
+	if q.Group < entry.Volatile {
+		r.movable++
+	}
 	for i := range r.targets {
 		if t := &r.targets[i]; t.buffer == b {
+			t.arrival = max(t.arrival, q.Arrival)
 			t.queues, t.quorum = append(t.queues, q.ID), c.server.quorums.Load().Stronger(t.quorum, quorum)
 			return nil
 		}
 	}
-	r.targets = append(r.targets, target{b, []entry.QueueID{q.ID}, quorum})
+	r.targets = append(r.targets, target{b, []entry.QueueID{q.ID}, quorum, q.Arrival})
 	return nil
 }

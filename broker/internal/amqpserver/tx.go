@@ -30,6 +30,7 @@ type transaction struct {
 	returns     []byte // encoded basic.return frames for unroutable mandatory publishes
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
+	fansOut     bool   // a publish goes to several queues that can be relocated
 }
 
 // txPart holds a transaction's ops for one group.
@@ -67,6 +68,7 @@ func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queuear
 	if len(tx.parts) == 0 {
 		tx.relocations = r.relocations
 	}
+	tx.fansOut = tx.fansOut || r.movable > 1
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
 		tx.returns = ch.conn.appendReturn(tx.returns, ch.number, r, properties, body)
@@ -80,7 +82,7 @@ func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queuear
 		}
 		before := len(p.ops)
 		p.quorum = ch.conn.server.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
-		p.ops = ch.conn.appendProducer(p.ops, o, len(t.queues))
+		p.ops = ch.conn.appendProducer(p.ops, o, r, t)
 		p.ops = append(queueargs.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.queues)*referenceBytes
 	}

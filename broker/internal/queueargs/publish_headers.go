@@ -13,8 +13,8 @@ const (
 	sequenceKey = "x-producer-sequence"
 )
 
-// maxProducer is the maximum length of a producer's name in bytes.
-const maxProducer = 255
+// MaxProducer is the maximum length of a producer's name in bytes.
+const MaxProducer = 255
 
 // PublishOptions holds the options that a publish sets through its headers.
 type PublishOptions struct {
@@ -91,8 +91,8 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 		return nil, 0, amqp.PreconditionFailed("%s header without %s", producerKey, sequenceKey)
 	}
 	name, ok := producer.Text()
-	if !ok || len(name) == 0 || len(name) > maxProducer {
-		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a string of 1 to %d bytes", producerKey, maxProducer)
+	if !ok || len(name) == 0 || len(name) > MaxProducer {
+		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a string of 1 to %d bytes", producerKey, MaxProducer)
 	}
 	n, ok := sequence.Integer()
 	if !ok || n < 1 {

@@ -189,10 +189,9 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 	}
 }
 
-// One group has stored the message, and the other group's queue has refused it. That queue then joins
-// the first group, which knows the message.
-func TestAQueueThatMissedAMessageGetsItInAnotherGroup(t *testing.T) {
-	t.Parallel()
+// partialRig has the queues "out" and "full" in different groups. Both are bound to amq.fanout, and
+// "full" refuses messages until its filler is taken.
+func partialRig(t *testing.T) (*onceRig, bt.Client) {
 	r := newOnceRig(t, "always")
 	out := bt.NewClient(t, r.destination)
 	out.Declare("out", nil)
@@ -203,14 +202,78 @@ func TestAQueueThatMissedAMessageGetsItInAnotherGroup(t *testing.T) {
 	out.Bind("out", "", "amq.fanout")
 	out.Bind("full", "", "amq.fanout")
 	out.PublishConfirmed("full", bt.Texts("filler")...)
-	in := bt.NewClient(t, r.source)
-	in.Declare("in", nil)
-	in.PublishConfirmed("in", bt.Texts("a")...)
-	r.shovelTo("exchange", "amq.fanout")
-	bt.Eventually(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
-	r.relocate(r.destination, "full")
-	bt.Eventually(t, "the filler to reach the new group", func() bool { return out.Take("full", 1) == "filler" })
-	bt.AwaitEmpty(t, r.source, "in")
+	return r, out
+}
+
+// moves lists the queues that change their group between two attempts. In each case, the queue "full"
+// meets the record that the message left in the first group of "out".
+var moves = []string{"full", "full out"}
+
+// moveAndMakeRoom relocates the queues of a partialRig, and takes the filler.
+func (r *onceRig) moveAndMakeRoom(queues string, out bt.Client) {
+	r.t.Helper()
+	for queue := range strings.FieldsSeq(queues) {
+		r.relocate(r.destination, queue)
+	}
+	bt.Eventually(r.t, "the filler to reach the new group", func() bool { return out.Take("full", 1) == "filler" })
+}
+
+func TestAQueueThatMissedALinksMessageGetsItAfterAMove(t *testing.T) {
+	t.Parallel()
+	for _, queues := range moves {
+		t.Run(queues, func(t *testing.T) {
+			t.Parallel()
+			r, out := partialRig(t)
+			in := bt.NewClient(t, r.source)
+			in.Declare("in", nil)
+			in.PublishConfirmed("in", bt.Texts("a")...)
+			r.shovelTo("exchange", "amq.fanout")
+			bt.Eventually(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
+			r.wire.Set(testcluster.Broken, testcluster.Broken)
+			bt.Eventually(t, "the source to requeue the message", func() bool { return in.Messages("in") == 1 })
+			r.moveAndMakeRoom(queues, out)
+			r.finish("")
+			out.ExpectQueue("full", "a")
+		})
+	}
+}
+
+func TestAQueueThatMissedAClientsMessageGetsItAfterAMove(t *testing.T) {
+	t.Parallel()
+	for _, queues := range moves {
+		t.Run(queues, func(t *testing.T) {
+			t.Parallel()
+			r, out := partialRig(t)
+			publish := func() bool {
+				m := amqp091.Publishing{Body: []byte("a"), Headers: amqp091.Table{"x-producer": strings.Repeat("p", 255), "x-producer-sequence": 1}}
+				confirm, err := out.PublishWithDeferredConfirm("amq.fanout", "", false, false, m)
+				bt.Must(t, err)
+				return confirm.Wait()
+			}
+			if publish() {
+				t.Fatal("the full queue took the message, want a nack")
+			}
+			r.moveAndMakeRoom(queues, out)
+			bt.Eventually(t, "the retry to be confirmed", publish)
+			if !publish() {
+				t.Error("a second retry got a nack, want it dropped as a duplicate")
+			}
+			out.ExpectQueue("full", "a")
+		})
+	}
+}
+
+func TestATransactionReachesAQueueThatJoinsItsOtherQueue(t *testing.T) {
+	t.Parallel()
+	r, out := partialRig(t)
+	tx := bt.NewClient(t, r.destination)
+	bt.Must(t, tx.Tx())
+	m := amqp091.Publishing{Body: []byte("a"), Headers: amqp091.Table{"x-producer": "p", "x-producer-sequence": 300}}
+	bt.Must(t, tx.Publish("amq.fanout", "", false, false, m))
+	tx.Messages("out") // The answer proves that the broker has routed the publish.
+	r.moveAndMakeRoom("full", out)
+	bt.Must(t, tx.TxCommit())
+	out.ExpectQueue("out", "a")
 	out.ExpectQueue("full", "a")
 }
 
