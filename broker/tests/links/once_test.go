@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -24,6 +25,7 @@ type onceRig struct {
 	// These are the source's settings for its next start.
 	address, data, fsync string
 	destinationData      string
+	owner                string // the credentials that put the shovel; "" for guest
 	wire                 *testcluster.Wire
 }
 
@@ -57,7 +59,7 @@ func (r *onceRig) restartSource(data string) {
 // shovelTo creates or changes the shovel. kind is "queue" or "exchange".
 func (r *onceRig) shovelTo(kind, name string) {
 	value := fmt.Sprintf(`{"value":{"src-uri":"amqp://guest:guest@%s","src-queue":"in","dest-uri":"amqp://","dest-%s":%q,"reconnect-delay":1}}`, r.wire.Address(), kind, name)
-	bt.Request(r.t, r.destination, bt.Guest, http.MethodPut, "parameters/shovel/%2F/once", value, http.StatusCreated, http.StatusNoContent)
+	bt.Request(r.t, r.destination, cmp.Or(r.owner, bt.Guest), http.MethodPut, "parameters/shovel/%2F/once", value, http.StatusCreated, http.StatusNoContent)
 }
 
 func (r *onceRig) awaitRunning() (link httpapi.Link) {
@@ -163,6 +165,27 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
 			}
 		}, "out", "a b c d"},
+		{"a backup of the passed messages is restored twice", func(r *onceRig) func() {
+			return func() {
+				saved := bt.BackupOf(r.t, r.source, "")
+				r.restartSource(r.t.TempDir())
+				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
+				r.finish("x y")
+				r.wire.Set(testcluster.Broken, testcluster.Broken)
+				r.restartSource(r.t.TempDir())
+				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
+			}
+		}, "out", "a b a b x y a b c d"},
+		{"the link gets another owner", func(r *onceRig) func() {
+			return func() {
+				bt.AddUser(r.t, r.destination, ".*", ".*", ".*", "administrator")
+				r.owner = "u:u"
+				r.shovelTo("queue", "out")
+				bt.Eventually(r.t, "the new owner", func() bool {
+					return bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0].Owner == "u"
+				})
+			}
+		}, "out", "a b a b c d"},
 		{"the link gets another queue of the same group", func(r *onceRig) func() {
 			return func() {
 				bt.NewClient(r.t, r.destination).Declare("other", nil)
