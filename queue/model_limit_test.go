@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"pgregory.net/rapid"
@@ -107,10 +108,13 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 
 // repeatResult repeats an op's refusal for a duplicate submission.
 func (w *model) repeatResult(ordinal int, o modelOp, r *Result) {
-	if !o.enqueues() || !w.refused[fmt.Sprint(r.Session, " ", r.Seq, " ", ordinal)] {
-		return
+	switch {
+	case !o.enqueues():
+	case w.refused[fmt.Sprint(r.Session, " ", r.Seq, " ", ordinal)]:
+		r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
+	case len(o.queues) > 0 && !slices.ContainsFunc(o.queues, func(id entry.QueueID) bool { return w.queues[id] != nil }):
+		r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: NoQueue})
 	}
-	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
 }
 
 // dropHead removes the oldest messages of a queue that is too long.

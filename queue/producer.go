@@ -197,12 +197,13 @@ func (p *producer) wasEnqueued(sequence uint64) bool {
 }
 
 // repeatResults reproduces the results of a submission that was already applied, because the
-// gateway never received them. Only refused publishes are reported again. A refusal does not promise
-// that the message is in no queue. So in two cases a publish may now be refused although it was
+// gateway never received them. Only failed publishes are reported again. A failure does not promise
+// that the message was never stored. So in three cases a publish may now fail although it was
 // accepted the first time:
 //
 //   - TooOld: the publish's sequence number has fallen below the producer's window.
 //   - Full: the publish's result has been forgotten, and a target queue may have been full.
+//   - NoQueue: all its queues have been deleted meanwhile.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
 	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {
@@ -219,8 +220,20 @@ func (m *Machine) repeatResults(fx *Effects) {
 		}
 		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: Full})
+		} else if m.lacksQueues(&m.op) {
+			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: m.op.Kind, Code: NoQueue})
 		}
 	}
+}
+
+// lacksQueues reports whether an enqueue has target queues, and none of them exists.
+func (m *Machine) lacksQueues(op *Op) bool {
+	for i := range op.Queues() {
+		if m.find(op.QueueAt(i)) != nil {
+			return false
+		}
+	}
+	return op.Queues() > 0
 }
 
 // mayRefuse reports whether any target queue of an enqueue refuses publishes when full.

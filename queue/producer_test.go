@@ -186,6 +186,17 @@ func TestAResubmittedPublishIsRefusedAgain(t *testing.T) {
 	}
 }
 
+func TestAResubmittedPublishIsToldAgainThatItsQueuesAreGone(t *testing.T) {
+	p := newProducerTest(t)
+	ops := append(publishes([]entry.QueueID{3, 1}, "p", 1), publishes([]entry.QueueID{3, 4}, "p", 2)...)
+	for attempt := range 2 {
+		must(p.m.Apply(p.m.Applied()+1, AppendSubmission(AppendBatch(nil, 1), 7, 1, ops), &p.fx))
+		if want := []OpResult{{Op: 1, Kind: Enqueue, Code: NoQueue}}; !slices.Equal(p.fx.Results[0].Ops, want) {
+			t.Errorf("attempt %d has the results %+v, want %+v", attempt, p.fx.Results[0].Ops, want)
+		}
+	}
+}
+
 // A publish that reached no queue can be retried once its queue exists.
 func TestAPublishWithoutAQueueIsNotRemembered(t *testing.T) {
 	p := newProducerTest(t)

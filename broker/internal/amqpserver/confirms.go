@@ -177,8 +177,9 @@ type confirmRange struct {
 // sharedConfirm is a publish that several groups have to confirm. Guarded by the
 // outbox's mutex.
 type sharedConfirm struct {
-	left    int // groups that have not answered
-	refused bool
+	left     int // groups that have not answered
+	possible int // groups that may have stored the publish: see refuseOrphans
+	refused  bool
 }
 
 // errRefused says that a publish was refused. Either a queue is full, or the publish's sequence
@@ -200,14 +201,22 @@ func refusals(results []queue.OpResult) bool {
 // refuseOrphans returns the results with a refusal for each publish whose queues were all deleted. A
 // queue leaves its group before it leaves the topology, so such a publish still has a route and is not
 // returned. Other clients get an ack, as in RabbitMQ; a link would then ack a lost message at its source.
-// A publish to several groups is not refused, because another group may have stored it.
-func refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
+// A publish to several groups is refused once the last of those groups has reported no queue.
+func (o *outbox) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	results = slices.Clone(results)
 	for i, result := range results {
-		isShared := func(r confirmRange) bool { return r.shared != nil && r.op == result.Op }
-		if result.Code == queue.NoQueue && !slices.ContainsFunc(ranges, isShared) {
-			results[i].Code = queue.Full
+		if result.Code != queue.NoQueue {
+			continue
 		}
+		if at := slices.IndexFunc(ranges, func(r confirmRange) bool { return r.shared != nil && r.op == result.Op }); at >= 0 {
+			shared := ranges[at].shared
+			if shared.possible--; shared.possible > 0 {
+				continue
+			}
+		}
+		results[i].Code = queue.Full
 	}
 	return results
 }

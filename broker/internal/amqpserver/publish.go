@@ -269,7 +269,7 @@ func (ch *channel) enqueue(properties, body []byte) error {
 	}
 	var shared *sharedConfirm
 	if tag != 0 && len(r.targets) > 1 {
-		shared = &sharedConfirm{left: len(r.targets)}
+		shared = &sharedConfirm{left: len(r.targets), possible: len(r.targets)}
 	}
 	for i := range r.targets {
 		t := &r.targets[i]

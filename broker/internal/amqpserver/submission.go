@@ -55,7 +55,7 @@ func (p *txPart) submit(result func(error)) {
 func (s *submission) complete(o raftgroup.Outcome) {
 	c, err := s.buffer.conn, o.Err
 	if len(o.Ops) > 0 && c.needsQueue.Load() {
-		o.Ops = refuseOrphans(s.confirms, o.Ops)
+		o.Ops = c.outbox.refuseOrphans(s.confirms, o.Ops)
 	}
 	if err == nil && refusals(o.Ops) {
 		s.confirms, err = splitRefused(s.confirms, o.Ops), errRefused

@@ -118,8 +118,12 @@ func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (remova
 		}
 	}
 	for i, l := range letters {
-		switch isFull := slices.ContainsFunc(outcome.Ops, func(r queue.OpResult) bool { return r.Op == i && r.Code != queue.OK }); {
-		case !exists[l.to.ID]:
+		code := queue.OK
+		if at := slices.IndexFunc(outcome.Ops, func(r queue.OpResult) bool { return r.Op == i }); at >= 0 {
+			code = outcome.Ops[at].Code
+		}
+		switch isFull := code != queue.OK; {
+		case !exists[l.to.ID] || code == queue.NoQueue: // The queue may have been recreated since.
 			j.homeless++
 		case isFull && !diesAgain(l.to):
 			j.refused++
