@@ -35,8 +35,8 @@ type Identity struct {
 	// Session is a gateway that submitted ops to the message's log entry. It is 0 for an in-memory
 	// queue. A broker that starts on old data has a new session, so its messages get new identities.
 	Session SessionID
-	// LostBrokers counts the brokers that were removed by force. After such a removal, a group may
-	// continue from an older copy although no broker restarts.
+	// LostBrokers counts the brokers that a recovery from a survivor has excluded. The recovery commits
+	// the survivor's last entries, whose ids and sessions the lost majority may have used otherwise.
 	LostBrokers uint32
 	Message     MessageID
 }

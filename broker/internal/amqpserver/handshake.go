@@ -96,7 +96,6 @@ func serverProperties(c Config) amqp.Table {
 			"authentication_failure_close": true,
 			"per_consumer_qos":             true,
 			"direct_reply_to":              true,
-			entry.LinkProducerCapability:   true,
 		},
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
@@ -118,9 +117,13 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 		if members := state.Members(); members != nil {
 			properties[clusterIDKey] = fmt.Sprintf("%016x", members.Cluster)
 		}
-		if s.identifies(state) {
+		// Below LinkLevel, queues have no arrivals, so a link's retry could be lost: see appendProducer.
+		if state.FormatLevel() >= topology.LinkLevel {
 			capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
-			capabilities[entry.IdentityCapability] = true
+			capabilities[entry.LinkProducerCapability] = true
+			if s.identifies(state) {
+				capabilities[entry.IdentityCapability] = true
+			}
 			properties["capabilities"] = capabilities
 		}
 	})

@@ -1,0 +1,20 @@
+package amqpserver
+
+import (
+	"net"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+func TestAClusterBelowLinkLevelOffersNoExactlyOnce(t *testing.T) {
+	s := newTestServer(topology.New(), nil)
+	capabilities := s.propertiesFor(&net.TCPAddr{})["capabilities"].(amqp.Table)
+	for _, name := range []string{entry.LinkProducerCapability, entry.IdentityCapability} {
+		if capabilities[name] == true {
+			t.Errorf("the server has the capability %s, want it only from LinkLevel on", name)
+		}
+	}
+}
