@@ -153,10 +153,7 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 }
 
 func (a *Attempt) ownerIsAdministrator() (is bool) {
-	a.Config.Metadata.View(func(s *topology.State) {
-		u := s.Actor(a.Owner)
-		is = u != nil && u.HasTag(topology.Administrator)
-	})
+	a.Config.Metadata.View(func(s *topology.State) { is = hasAdministratorTag(s, a.Owner) })
 	return is
 }
 

@@ -47,7 +47,7 @@ func planFederation(s *topology.State) (specs []Spec) {
 }
 
 func federationLinks(s *topology.State) (list []*federationLink) {
-	for _, c := range catalogsOf(s.Parameters()) {
+	for _, c := range catalogsOf(s) {
 		here := topology.Site{Cluster: s.ClusterName(), Vhost: c.vhost}
 		if members := s.Members(); members != nil {
 			here.ClusterID = fmt.Sprintf("%016x", members.Cluster)

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"fmt"
 	"math"
 	"slices"
 
@@ -10,20 +11,20 @@ import (
 
 // catalog holds the upstreams and the sets of one vhost.
 type catalog struct {
+	state           *topology.State
 	vhost           string
 	upstreams, sets []topology.Parameter
 	chosen          map[*topology.Applied][]upstream // caches chosenBy
 }
 
 // catalogsOf returns a catalog for each vhost that has upstreams.
-// REQUIRES: the parameters are sorted by vhost.
-func catalogsOf(parameters []topology.Parameter) (list []*catalog) {
-	for _, p := range parameters {
+func catalogsOf(s *topology.State) (list []*catalog) {
+	for _, p := range s.Parameters() { // They are sorted by vhost.
 		if p.Component != topology.UpstreamComponent && p.Component != topology.UpstreamSetComponent {
 			continue
 		}
 		if len(list) == 0 || list[len(list)-1].vhost != p.Vhost {
-			list = append(list, &catalog{vhost: p.Vhost, chosen: make(map[*topology.Applied][]upstream)})
+			list = append(list, &catalog{state: s, vhost: p.Vhost, chosen: make(map[*topology.Applied][]upstream)})
 		}
 		if c := list[len(list)-1]; p.Component == topology.UpstreamComponent {
 			c.upstreams = append(c.upstreams, p)
@@ -62,8 +63,7 @@ func (c *catalog) matching(match func(name string) bool) (list []upstream) {
 	return list
 }
 
-// set returns the members of a set. As in RabbitMQ, a member whose upstream is missing has no link. A
-// member that overrides a key has the rights of the set's owner.
+// set returns the members of a set. As in RabbitMQ, a member whose upstream is missing has no link.
 func (c *catalog) set(name string) (list []upstream) {
 	if name == "all" {
 		return c.matching(func(string) bool { return true })
@@ -83,10 +83,26 @@ func (c *catalog) set(name string) (list []upstream) {
 			}
 			u := parseUpstream(p, member, true)
 			if len(member) > 0 && u.owner != "" { // An upstream without an owner stays stopped in every set.
-				u.set, u.owner = c.sets[at].Name, c.sets[at].Owner
+				c.chooseOwner(&u, c.sets[at])
 			}
 			list = append(list, u)
 		}
 	}
 	return list
+}
+
+// chooseOwner sets the owner of an upstream whose keys a set overrides. Two users then decide what the
+// link reads, and neither may gain the other's rights. An administrator has none to gain.
+func (c *catalog) chooseOwner(u *upstream, set topology.Parameter) {
+	switch {
+	case set.Owner == "" || set.Owner == u.owner || hasAdministratorTag(c.state, u.owner):
+		u.set, u.owner = set.Name, set.Owner
+	case !hasAdministratorTag(c.state, set.Owner) && u.problem == "":
+		u.problem = fmt.Sprintf("the set %q overrides keys of the upstream, but the two have different owners: store both as the same user", set.Name)
+	}
+}
+
+func hasAdministratorTag(s *topology.State, owner string) bool {
+	u := s.Actor(owner)
+	return u != nil && u.HasTag(topology.Administrator)
 }

@@ -298,6 +298,25 @@ func TestASetOverridesKeysWithTheRightsOfItsOwner(t *testing.T) {
 	expectWords(t, deliveries, "goal")
 }
 
+func TestAnUpstreamGainsNoRightsFromASet(t *testing.T) {
+	t.Parallel()
+	up, down := twoSites(t)
+	up.change("PUT", "users/reader", `{"password":"p","tags":"policymaker"}`)
+	up.change("PUT", "permissions/VHOST/reader", bt.AllPermissions)
+	down.change("PUT", "permissions/VHOST/reader", bt.AllPermissions)
+	bt.AddUser(t, down.broker, "", "", "", "policymaker")
+	down.change("PUT", "permissions/VHOST/u", bt.AllPermissions)
+	const set, members = "parameters/federation-upstream-set/down/set", `{"value":[{"upstream":"source","max-hops":2}]}`
+	down.change("PUT", set, members)
+	down.putPolicy("^news$", `"federation-upstream-set":"set"`)
+	bt.Request(t, down.broker, "u:u", "PUT", "parameters/federation-upstream/down/source", `{"value":{"uri":"amqp:///up"}}`, http.StatusCreated)
+	if l := down.awaitLink(httpapi.LinkTerminated, "refused"); l.Owner != "u" {
+		t.Errorf("the link's owner is %q, want u, who chose the URI", l.Owner)
+	}
+	bt.Request(t, down.broker, "reader:p", "PUT", set, members, http.StatusNoContent)
+	down.awaitLink(httpapi.LinkStopped, "different owners")
+}
+
 func TestInvalidFederationSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
