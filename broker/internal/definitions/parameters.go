@@ -13,7 +13,8 @@ import (
 )
 
 // planParameters plans the parameters. The importer owns each link that the import creates or
-// changes, and each link that had no owner. An unchanged link keeps its owner, and so keeps running.
+// changes. An unchanged link keeps its owner, or stays without one: deployments repeat their imports,
+// and must not start a link that nobody has looked at.
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
 	return each(d.Parameters, func(one topology.Parameter, at Position) string {
@@ -36,7 +37,10 @@ func (p *plan) planParameters(d *File) error {
 		if links.IsComponent(one.Component) && p.rules.level >= topology.LinkLevel {
 			one.Owner = cmp.Or(p.options.By, topology.Operator)
 		}
-		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value) && (old.Owner != "" || one.Owner == "")) {
+		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value)) {
+			if old.Owner == "" && one.Owner != "" {
+				p.warnings = append(p.warnings, fmt.Sprintf("%s: the %s has no owner, and stays stopped until an administrator restarts it", at, one.Component))
+			}
 			return ""
 		}
 		there[one.Key()] = one // If the file has the same parameter twice, the last one wins.
@@ -77,6 +81,7 @@ func sameJSON(a, b string) bool {
 	return ok && reflect.DeepEqual(first, second)
 }
 
-func (d *File) hasLinks() bool {
+// HasLinks reports whether the file defines shovels or federation links.
+func (d *File) HasLinks() bool {
 	return slices.ContainsFunc(d.Parameters, func(one Defined[topology.Parameter]) bool { return links.IsComponent(one.Is.Component) })
 }

@@ -42,7 +42,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 		level = max(level, p.Is.FormatLevel())
 	}
 	wanted := level // Links don't hold the file back: below their level they are stored, but stay stopped.
-	if f.File.hasLinks() {
+	if f.File.HasLinks() {
 		wanted = max(level, topology.LinkLevel)
 	}
 	life.SetNotReady("definitions are being applied")

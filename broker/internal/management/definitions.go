@@ -17,6 +17,9 @@ func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (ht
 	}
 	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
+	if d.HasLinks() {
+		s.awaitLinkLevel(ctx)
+	}
 	done, err := s.Definitions.Import(ctx, d, definitions.Options{By: by})
 	var full *amqp.Error
 	switch {

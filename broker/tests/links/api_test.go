@@ -84,9 +84,11 @@ func TestAnImportOwnsItsLinksAndRestartsNone(t *testing.T) {
 	if _, got := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", ""); !strings.Contains(got, "mirrormq_links_down 2\n") {
 		t.Error("the metrics don't count the stopped links, want 2 links down")
 	}
-	bt.Request(t, b, bt.Guest, "POST", "definitions/%2f", exported, 204)
-	if l := listedAs(t, b, "s", httpapi.LinkRunning); l.Owner != "guest" {
-		t.Errorf("the link's owner is %q, want the importer guest", l.Owner)
+	if got := bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", exported, 200); !strings.Contains(got, "has no owner") {
+		t.Errorf("the import answers %s, want a warning about the stopped link", got)
+	}
+	if l := listedAs(t, b, "s", httpapi.LinkStopped); l.Owner != "" {
+		t.Errorf("the link's owner is %q, want none: an import must not start a link that it leaves unchanged", l.Owner)
 	}
 }
 
