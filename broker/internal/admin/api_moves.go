@@ -131,7 +131,7 @@ func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch httpap
 	if err != nil {
 		return moved, http.StatusBadRequest, err
 	}
-	if user == topology.Operator {
+	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed that name.
 		r = s.withOperator(r)
 	} else {
 		r = s.withViewer(r, user)

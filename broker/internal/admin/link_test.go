@@ -107,3 +107,11 @@ func TestMetricsShowLinks(t *testing.T) {
 		}
 	}
 }
+
+func TestAUserWithTheOperatorsNameMovesWithItsOwnRights(t *testing.T) {
+	f := newFake()
+	f.users = append(f.users, topology.User{Name: topology.Operator}) // An older release has created the user.
+	if _, status, err := newServer(f).MoveBatch(t.Context(), topology.Operator, "/", httpapi.MoveRequest{Queue: "q"}); status != 401 {
+		t.Errorf("the batch got %d, %v; want 401 for a user without tags", status, err)
+	}
+}
