@@ -19,10 +19,12 @@ type MoveProgress struct {
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
 
-	// The counts leave out a batch whose result was lost with a broker.
 	Moved        int `json:"moved"`
 	WithoutQueue int `json:"without_queue"` // not moved: no target queue
 	Refused      int `json:"refused"`       // not moved: the target queue is full
+	// Interrupted is set if the move had to repeat a batch. The first result of that batch may be lost,
+	// so the counts may be too low.
+	Interrupted bool `json:"interrupted,omitempty"`
 
 	Waiting   string `json:"waiting,omitempty"`    // why the move makes no progress at present
 	StoppedBy string `json:"stopped_by,omitempty"` // the user who stopped the move

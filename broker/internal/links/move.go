@@ -46,7 +46,7 @@ func planMoves(s *topology.State) (specs []Spec) {
 
 // runMove moves batches until the move ends. It then keeps the result for moveResultTime.
 func runMove(ctx context.Context, a *Attempt) error {
-	for ctx.Err() == nil {
+	for isNoted := false; ctx.Err() == nil; {
 		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
 		var err error
 		switch {
@@ -57,6 +57,10 @@ func runMove(ctx context.Context, a *Attempt) error {
 				// The engine can't delete the parameter if the move's owner was deleted.
 				_, err = a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, ""))
 			}
+		case m.stored.Owner != a.Owner: // The engine is about to end this attempt.
+			<-ctx.Done()
+		case !isNoted:
+			isNoted, err = true, updateMove(ctx, a, m, func(now *moveRecord) { now.Begun, now.Interrupted = true, m.Begun })
 		case m.StoppedBy != "":
 			m.end()
 			err = m.save(ctx, a.Config.Metadata)
@@ -117,11 +121,11 @@ func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (httpapi.Moved,
 
 // updateMove stores the outcome of the batch that started from the record "before". A user may stop
 // the move at the same time, so updateMove tries until the outcome is stored. It drops the outcome if
-// another broker has continued the move.
+// another broker has continued the move, or if the move's owner was deleted.
 func updateMove(ctx context.Context, a *Attempt, before *moveRecord, change func(*moveRecord)) error {
 	for {
 		m := readMove(a.Config.Metadata, a.ID.Vhost, a.ID.Name)
-		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) {
+		if m == nil || m.HasEnded() || m.Next.After != before.Next.After || !m.Started.Equal(before.Started) || m.stored.Owner != a.Owner {
 			return nil
 		}
 		if change(m); m.value() == m.stored.Value {

@@ -27,6 +27,8 @@ type moveRecord struct {
 	Next httpapi.MoveRequest `json:"next"`
 	// QueueID tells the source from a later queue of the same name, whose message ids start anew.
 	QueueID entry.QueueID `json:"queue_id"`
+	// Begun is set before the first batch, so that a later attempt knows that it is not the first.
+	Begun bool `json:"begun,omitempty"`
 	httpapi.MoveProgress
 
 	stored topology.Parameter // the parameter that the record was read from

@@ -68,7 +68,7 @@ func (m *moveTopology) run(batch func(httpapi.MoveRequest) (httpapi.Moved, int, 
 	config.MoveBatch = func(_ context.Context, _, _ string, r httpapi.MoveRequest) (httpapi.Moved, int, error) {
 		return batch(r)
 	}
-	return runMove(m.t.Context(), &Attempt{ID: topology.LinkID{Vhost: "/", Kind: topology.MoveLink, Name: "m"}, Config: config})
+	return runMove(m.t.Context(), &Attempt{ID: topology.LinkID{Vhost: "/", Kind: topology.MoveLink, Name: "m"}, Owner: topology.Guest, Config: config})
 }
 
 func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
@@ -87,7 +87,7 @@ func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
 			_, err := StopMove(t.Context(), m, "/", "m", "u") // The stop arrives during the batch.
 			return httpapi.Moved{Moved: 10, Next: httpapi.OrNull("20")}, http.StatusOK, err
 		}
-		if err := m.run(batch); err == nil || Moves(m.state)[0].Waiting != "no leader" {
+		if err := m.run(batch); err == nil || Moves(m.state)[0].Waiting != "no leader" || Moves(m.state)[0].Interrupted {
 			t.Fatalf("the first attempt returned %v and left %+v, want a move that waits for a leader", err, Moves(m.state))
 		}
 		ended := make(chan error)
@@ -95,8 +95,8 @@ func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
 		synctest.Wait()
 		var moves []httpapi.Move
 		m.View(func(s *topology.State) { moves = Moves(s) })
-		if got := moves[0]; got.State != httpapi.MoveStopped || got.Moved != 19 || got.Refused != 1 || got.Waiting != "" {
-			t.Errorf("the move is %+v, want it stopped with the counts of both batches", got)
+		if got := moves[0]; got.State != httpapi.MoveStopped || got.Moved != 19 || got.Refused != 1 || got.Waiting != "" || !got.Interrupted {
+			t.Errorf("the move is %+v, want it interrupted, and stopped with the counts of both batches", got)
 		}
 		if want := []string{"..30", "10..30", "10..30"}; !slices.Equal(asked, want) {
 			t.Errorf("the batches were %q, want %q", asked, want)
@@ -104,6 +104,23 @@ func TestAMoveContinuesFromItsStoredPosition(t *testing.T) {
 		begun := time.Now()
 		if err := <-ended; err != nil || len(Moves(m.state)) > 0 || time.Since(begun) != moveResultTime {
 			t.Errorf("after %v the attempt returned %v and left %+v, want the result deleted after %v", time.Since(begun), err, Moves(m.state), moveResultTime)
+		}
+	})
+}
+
+func TestAMoveWaitsIfItsOwnerIsDeletedDuringABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMoveTopology(t)
+		m.start("m", "30")
+		go m.run(func(httpapi.MoveRequest) (httpapi.Moved, int, error) {
+			_, err := m.Change(t.Context(), topology.AppendPutParameter(nil, m.state.Move("/", "m"))) // This clears the owner.
+			return httpapi.Moved{}, http.StatusUnauthorized, errors.Join(err, errors.New("no such user"))
+		})
+		synctest.Wait()
+		var moves []httpapi.Move
+		m.View(func(s *topology.State) { moves = Moves(s) })
+		if got := moves[0]; got.Owner != "" || got.HasEnded() {
+			t.Errorf("the move is %+v, want it to wait for an administrator", got)
 		}
 	})
 }

@@ -62,6 +62,8 @@ type retried struct {
 	Moved        int `json:"moved"`
 	WithoutQueue int `json:"without_queue"`
 	Refused      int `json:"refused"`
+	// Interrupted is set if the counts may be too low.
+	Interrupted bool `json:"interrupted,omitempty"`
 }
 
 func retry(c *cli.Context) error {
@@ -138,7 +140,7 @@ const runAgain = "run it again to move the remaining messages; none is duplicate
 // failure returns the error of a retry that ended early.
 func (r retried) failure(err error, hint string) error {
 	f := exit.Classify(err)
-	return exit.Errorf(f.Code, hint, "%s: %w", numbered(r.Moved, "message was moved", "messages were moved"), f.Err)
+	return exit.Errorf(f.Code, hint, "%s: %w", retried{Moved: r.Moved, Interrupted: r.Interrupted}, f.Err)
 }
 
 // report prints the result of a retry that reached its last message.
@@ -157,6 +159,9 @@ func (r retried) String() string {
 	}
 	if r.Refused > 0 {
 		parts = append(parts, numbered(r.Refused, "was refused by a full queue", "were refused by a full queue"))
+	}
+	if r.Interrupted {
+		parts = append(parts, "the move was interrupted on the way, so it may have moved more")
 	}
 	return strings.Join(parts, "; ")
 }

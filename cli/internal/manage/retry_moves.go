@@ -35,7 +35,9 @@ func movePath(m *httpapi.Move) string {
 	return "moves/" + url.PathEscape(m.Vhost) + "/" + url.PathEscape(m.Name)
 }
 
-func outcomeOf(m *httpapi.Move) retried { return retried{m.Moved, m.WithoutQueue, m.Refused} }
+func outcomeOf(m *httpapi.Move) retried {
+	return retried{m.Moved, m.WithoutQueue, m.Refused, m.Interrupted}
+}
 
 // retryCommandLine returns the command that applies a flag to the moves of m's queue.
 func retryCommandLine(m *httpapi.Move, flag string) string {

@@ -76,5 +76,5 @@ func TestOnlyCtrlCAndStopEndAMove(t *testing.T) {
 		await("stopped", 2)
 	}
 	setDiskFreeLimit(1)
-	await("2 messages were moved", 1)
+	await("2 messages were moved; the move was interrupted", 1)
 }

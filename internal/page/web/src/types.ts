@@ -198,6 +198,7 @@ export interface Move {
   moved: number;
   without_queue: number;
   refused: number;
+  interrupted?: boolean;
   waiting?: string;
   stopped_by?: string;
   error?: string;

@@ -5,7 +5,7 @@ import type { Move, Moved, Queue } from "../types";
 import { Choice, Dialog, Failed, Field, useAction } from "../ui";
 import { leftBehind, movePath } from "./moves";
 
-type Progress = Pick<Move, "moved" | "without_queue" | "refused" | "state">;
+type Progress = Pick<Move, "moved" | "without_queue" | "refused" | "interrupted" | "state">;
 
 interface Wanted {
   to: string;

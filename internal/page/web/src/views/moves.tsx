@@ -8,10 +8,11 @@ import { Badge, type Column, Section, Table, type Tone } from "../ui";
 
 export const movePath = (m: { vhost: string; name: string }): string => at`moves/${m.vhost}/${m.name}`;
 
-/** leftBehind describes the messages that a move did not move. Each sentence starts with a blank. */
-export const leftBehind = (m: Pick<Move, "without_queue" | "refused">): string =>
+/** leftBehind describes the messages that a move did not move or count. Each sentence starts with a blank. */
+export const leftBehind = (m: Pick<Move, "without_queue" | "refused" | "interrupted">): string =>
   (m.without_queue > 0 ? ` ${plural(m.without_queue, "message")} had no queue to go to and stayed.` : "") +
-  (m.refused > 0 ? ` ${plural(m.refused, "message")} did not fit into a full queue.` : "");
+  (m.refused > 0 ? ` ${plural(m.refused, "message")} did not fit into a full queue.` : "") +
+  (m.interrupted ? " The move was interrupted on the way, so it may have moved more." : "");
 
 /** Request is a button that sends one request, and reports the outcome in a notification. */
 export function Request({
