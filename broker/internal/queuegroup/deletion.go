@@ -40,7 +40,7 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 }
 
 func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
-	ready := g.dispatcher.Ready(q)
+	ready, unacked := g.dispatcher.Ready(q), g.dispatcher.Unacked(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
 		_, there := g.state.Queue(q)
 		switch {
@@ -48,6 +48,9 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gatew
 		case ifEmpty && there:
 			reply(gateway.NewReply(gateway.ErrNotEmpty))
 		default:
+			if len(o.Ops) > 0 && o.Ops[0].N > ready+unacked { // Publishes were committed just before the deletion.
+				ready = o.Ops[0].N - unacked
+			}
 			g.config.Metadata.Deleted(q)
 			reply(gateway.NewRemovedReply(ready))
 		}
