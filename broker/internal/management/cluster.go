@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -145,6 +146,10 @@ func memberOf(members *topology.Members, name string) (number uint64, state stri
 	return 0, "", false
 }
 
+// A new leader refuses a transfer until the target has answered it once. So a refused transfer to a
+// reachable broker is repeated every transferPause, for up to transferPatience.
+const transferPause, transferPatience = 50 * time.Millisecond, 2 * time.Second
+
 // Transfer implements admin.Source. It works on every broker, because it sends the request to the
 // leader through the gateway.
 func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
@@ -164,6 +169,12 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	}
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
+	for deadline := time.Now().Add(transferPatience); errors.As(err, &refusal) && time.Now().Before(deadline); {
+		if !slices.Contains(s.Membership.Living(), to) || base.Sleep(ctx, transferPause) != nil {
+			break
+		}
+		err = w.Transfer(ctx, to)
+	}
 	switch {
 	case errors.As(err, &refusal):
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)

@@ -1,0 +1,17 @@
+package clusters
+
+import (
+	"net/http"
+	"testing"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+// Each request reaches a leader that was elected a moment ago, and may not have heard from the target yet.
+func TestLeadershipCanBeTransferredAgainAtOnce(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	for i := range bt.Size(60, 6) {
+		c.Post("b1", "transfer", map[string]any{"group": bt.FirstGroup, "to": c.Names[i%3]}, http.StatusOK)
+	}
+}
