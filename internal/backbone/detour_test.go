@@ -51,7 +51,12 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	for name, mode := range map[string]wire{"closed": wireCut, "silent": wireSwallows} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
+			c := newCluster(t, 3, func(config *Config) {
+				config.Detours = func() bool { return true }
+				if testing.Short() { // Under the race detector, the large messages delay the hellos for seconds.
+					config.Silence = patience
+				}
+			})
 			w := c.wire()
 			c.startAll()
 			b1, b2 := c.live["b1"], c.live["b2"]
