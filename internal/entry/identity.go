@@ -17,6 +17,10 @@ const (
 	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
 	// its queue is deleted while the publish is on its way.
 	LinkProperty = "mirrormq_link"
+	// ClusterIDProperty is the server property that holds the cluster's id as 16 hexadecimal digits. Two
+	// clusters may have the same name, and federation tells them apart by their ids. A new cluster
+	// lacks the property until its brokers have agreed on an id.
+	ClusterIDProperty = "mirrormq_cluster_id"
 	// LinkNetwork is the network of the client address that a link gives its in-process connections.
 	LinkNetwork = "link"
 	// LinkProducerPrefix starts the names of the links' producers.

@@ -75,11 +75,6 @@ func (s *session) givenName() string {
 // and RabbitMQ's client libraries ignore it.
 const clusterNodesKey = "cluster_nodes"
 
-// clusterIDKey is the server property that holds the cluster's id as 16 hexadecimal digits. Two
-// clusters may have the same name, and federation tells them apart by their ids. A new cluster
-// lacks the property until its brokers have agreed on an id.
-const clusterIDKey = "mirrormq_cluster_id"
-
 // compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const compatibleVersion = "3.13.7"
 
@@ -115,7 +110,7 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	s.metadata.View(func(state *topology.State) {
 		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
 		if members := state.Members(); members != nil {
-			properties[clusterIDKey] = fmt.Sprintf("%016x", members.Cluster)
+			properties[entry.ClusterIDProperty] = fmt.Sprintf("%016x", members.Cluster)
 		}
 		// Below LinkLevel, queues have no arrivals, so a link's retry could be lost: see appendProducer.
 		if state.FormatLevel() >= topology.LinkLevel {

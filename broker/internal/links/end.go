@@ -159,11 +159,8 @@ func (a *Attempt) ownerIsAdministrator() (is bool) {
 
 // connectionName is what the brokers at both ends show in their lists of connections.
 func (a *Attempt) connectionName() string {
-	switch a.ID.Kind {
-	case httpapi.LinkShovel:
+	if a.ID.Kind == httpapi.LinkShovel {
 		return "Shovel " + a.ID.Name
-	case httpapi.LinkMove:
-		return "Move " + a.ID.Name
 	}
 	return fmt.Sprintf("Federation link (upstream: %s, %s: %s)", a.ID.Upstream, a.ID.Kind, a.ID.Name)
 }
@@ -207,13 +204,40 @@ func (e *End) Close() {
 // is set, EnsureQueue declares it as durable. An existing queue keeps its own arguments.
 func (e *End) EnsureQueue(name string, declare bool, arguments amqp.Table) (messages int, err error) {
 	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
-	var refusal *amqp.Error
-	if declare && errors.As(err, &refusal) && refusal.Code == amqp.NotFound {
-		var ch *amqp.Channel
-		if ch, err = e.Connection.Channel(); err == nil {
-			e.Channel = ch // The refusal has closed the old channel.
-			q, err = ch.QueueDeclare(name, true, false, false, false, arguments)
-		}
+	if declare && e.reopenAfter(err, amqp.NotFound) != nil {
+		q, err = e.Channel.QueueDeclare(name, true, false, false, false, arguments)
 	}
 	return q.Messages, e.Explain(err)
+}
+
+// reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that
+// refusal. Otherwise it returns nil.
+func (e *End) reopenAfter(err error, code int) *amqp.Error {
+	var refusal *amqp.Error
+	if !errors.As(err, &refusal) || refusal.Code != code {
+		return nil
+	}
+	ch, err := e.Connection.Channel()
+	if err != nil {
+		return nil
+	}
+	e.Channel = ch
+	return refusal
+}
+
+func (e *End) hasExchange(name string) (bool, error) {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// findQueue returns a queue's counts, or nil if the queue does not exist.
+func (e *End) findQueue(name string) (*amqp.Queue, error) {
+	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return nil, nil
+	}
+	return &q, err
 }

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -130,7 +131,7 @@ func (l *federationLink) dialBoth(ctx context.Context, a *Attempt) (from, to *En
 func siteOf(e *End) topology.Site {
 	site := topology.Site{Vhost: e.Vhost}
 	site.Cluster, _ = e.Connection.Properties["cluster_name"].(string)
-	site.ClusterID, _ = e.Connection.Properties["mirrormq_cluster_id"].(string)
+	site.ClusterID, _ = e.Connection.Properties[entry.ClusterIDProperty].(string)
 	return site
 }
 

@@ -164,35 +164,3 @@ func (l *federationLink) declareInternalExchange(e *End, name, kind string) erro
 	arguments[purposeArgument] = "federation"
 	return e.Channel.ExchangeDeclare(name, kind, true, true, true, false, arguments)
 }
-
-// reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that
-// refusal. Otherwise it returns nil.
-func (e *End) reopenAfter(err error, code int) *amqp.Error {
-	var refusal *amqp.Error
-	if !errors.As(err, &refusal) || refusal.Code != code {
-		return nil
-	}
-	ch, err := e.Connection.Channel()
-	if err != nil {
-		return nil
-	}
-	e.Channel = ch
-	return refusal
-}
-
-func (e *End) hasExchange(name string) (bool, error) {
-	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
-	if e.reopenAfter(err, amqp.NotFound) != nil {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// findQueue returns a queue's counts, or nil if the queue does not exist.
-func (e *End) findQueue(name string) (*amqp.Queue, error) {
-	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
-	if e.reopenAfter(err, amqp.NotFound) != nil {
-		return nil, nil
-	}
-	return &q, err
-}
