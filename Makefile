@@ -84,18 +84,20 @@ test-system: ## kill, pause and cut off real brokers, and install the program wi
 	$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m $(SYSTEM_TESTS)
 
 # The race detector needs cgo. These tests are skipped or shortened:
-# - The system tests and the long tests of bench run other processes, which are built without the detector.
+# - The long tests of bench and most system tests run other processes, which are built without the detector.
+#   SYSTEM_RACE lists the system tests that run brokers in their own process.
 # - lint only reads files. The pure packages start no goroutine (lint checks that), and only one test of queue does.
 # - The models of log and replicate run on one goroutine, so a few seeds are enough.
 # - TestMessagesWaitWhileALinkIsFull has 24 MiB in flight. The detector checks each copied byte,
 #   so leaders time out before anything is confirmed.
 RACE := $(GOTEST) -race -timeout 20m
-NO_RACE := $(SYSTEM_TESTS) ./internal/systemtest/crashtest ./internal/systemtest/installed ./internal/lint/... ./elect ./internal/topology ./internal/entry
+NO_RACE := ./internal/systemtest/... ./internal/lint/... ./elect ./internal/topology ./internal/entry
+SYSTEM_RACE := ./internal/systemtest/beside ./internal/systemtest/upgrade
 race: export CGO_ENABLED = 1
 # By default, each process waits for a second before it exits.
 race: export GORACE = atexit_sleep_ms=0
 race: ## run the tests under the race detector
-	$(RACE) -short ./broker ./broker/tests/... $$($(call except,$(NO_RACE) ./client ./log ./queue ./replicate)) -skip '^TestMessagesWaitWhileALinkIsFull$$'
+	$(RACE) -short ./broker ./broker/tests/... $(SYSTEM_RACE) $$($(call except,$(NO_RACE) ./client ./log ./queue ./replicate)) -skip '^TestMessagesWaitWhileALinkIsFull$$'
 	$(RACE) ./client
 	$(RACE) ./queue -run LaterEntriesDoNotChangeASnapshot
 	$(RACE) ./log -model.seeds=1 -disk.seeds=1
@@ -110,7 +112,7 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
-	$(GO) run $(STATICCHECK) ./...
+	GOGC=400 $(GO) run $(STATICCHECK) ./...
 	$(GOTEST) -count=1 ./internal/lint/...
 
 generate: ## regenerate the generated code

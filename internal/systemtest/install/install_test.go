@@ -137,8 +137,8 @@ func newUser(t *testing.T) *user {
 	u.environment = append(u.environment,
 		"MIRRORMQ_AMQP=127.0.0.1:0", "MIRRORMQ_HTTP=127.0.0.1:0", // The default ports may be in use.
 		"GOMODCACHE="+u.modules, "GOPATH="+u.home, "GOPROXY="+u.dependencies, "GOSUMDB=off", "GOTOOLCHAIN=local", "GOWORK=off",
-		// With -trimpath, the build cache works across directories.
-		"CGO_ENABLED=0", "GOFLAGS=-trimpath -modcacherw -ldflags=-w",
+		// With the caller's compiler flags and -trimpath, the build cache works across directories.
+		"CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -buildvcs=auto -trimpath -modcacherw -ldflags=-w",
 		"GIT_CONFIG_GLOBAL="+os.DevNull, "GIT_CONFIG_NOSYSTEM=1")
 	return u
 }
