@@ -78,6 +78,8 @@ func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 			p.Publish("", "q", "first")
 			p.ExpectAcks(1, 1)
 			c.applied(bt.FirstGroup, leader, mirrors...)
+			// Read the term first: on a busy machine, the mirrors may replace the leader before the cut.
+			_, term := c.Brokers[leader].Gateways().Get(bt.FirstGroup).Known()
 			c.dropRaftFrom(leader, c.Others(leader, keeps)...)
 			want := []string{"first"}
 			for i := range 20 {
@@ -85,7 +87,6 @@ func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 				p.Publish("", "q", want[i+1])
 			}
 			p.ExpectAcks(2, 21)
-			_, term := c.Brokers[leader].Gateways().Get(bt.FirstGroup).Known() // Ask the gateway, because the HTTP API would wait for the other brokers.
 			c.cut(leader)
 
 			promotion := c.promotion(keeps, bt.FirstGroup, term)
