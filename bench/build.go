@@ -21,7 +21,7 @@ var peerName = regexp.MustCompile(`^[A-Za-z0-9._+-]{1,32}$`)
 // checkName returns an error if a peer name is invalid or already taken.
 func checkName(name string, others []Peer) error {
 	if !peerName.MatchString(name) {
-		return errors.New("a name must have 1 to 32 letters, digits, dots, dashes and underscores")
+		return errors.New("a name must have 1 to 32 letters, digits, dots, dashes, plus signs and underscores")
 	}
 	if slices.Contains(PeerNames, name) || slices.ContainsFunc(others, func(p Peer) bool { return p.Name() == name }) {
 		return fmt.Errorf("the name %s is taken", name)
