@@ -142,7 +142,8 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 }
 
 // AMQP does not say which message made the broker close a channel. The cause may be a message whose
-// caller has stopped waiting, so the producer must not blame the remaining message.
+// caller has stopped waiting. So even if only one caller still waits, the producer must not blame
+// that caller's message.
 func TestChannelCloseByAbandonedMessageDoesNotFailOthers(t *testing.T) {
 	parallel(t)
 	var came attempts

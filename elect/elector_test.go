@@ -266,8 +266,8 @@ func (l *lone) led() {
 	l.take()
 }
 
-// lead ticks the elector in the role of leader until it transfers leadership, for at most the duration
-// d. It returns the elapsed time, and whether there was a transfer.
+// lead ticks the elector in the role of leader, until it transfers leadership or the duration d has
+// passed. It returns the elapsed time, and whether there was a transfer.
 func (l *lone) lead(d time.Duration) (at time.Duration, transferred bool) {
 	began := l.now
 	for l.now.Sub(began) < d {
@@ -450,8 +450,8 @@ func BenchmarkTickOfAMirror(b *testing.B) {
 	}
 }
 
-// Regression test: if the election round got a new number after the campaign, the winner reported only
-// the log positions that it had received since then, and marked the promotion as clean.
+// Regression test: if the election round got a new number after the campaign, the winner reported
+// only the log positions received since the renumbering, and marked the promotion as clean.
 func TestPromotionReportsPositionsFromCampaignTime(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")

@@ -32,11 +32,11 @@ type world struct {
 	now     time.Time
 	nodes   []*node
 	network []*packet // packets in flight, sorted by due time and then by send order
-	// The map below marks the links that are cut, per direction. The integer is the number of
+	// The field cut marks the links that are cut, per direction. The field loss is the number of
 	// datagrams lost per 1000.
 	cut  map[[2]int]bool
 	loss int
-	// The network drops the vote requests of the node below. The nodes in the map receive no entries.
+	// The network drops vote requests from the node in mute, and entries sent to the nodes in slow.
 	mute  *node
 	slow  map[int]bool
 	delay [2]time.Duration // minimum and maximum network delay
@@ -67,7 +67,7 @@ type packet struct {
 	from, to int
 	datagram []byte          // beats or messages
 	message  *raftpb.Message // set instead of datagram
-	life     int             // how often the receiver had started at send time; a restart loses the packet
+	life     int             // the receiver's start count at send time; if it restarts, the packet is lost
 }
 
 var trace = flag.Bool("elect.trace", false, "log the events of each simulation")
@@ -98,8 +98,8 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// A fence makes a node refuse leaders below a term. fenced is the requested fence term, and kept
-	// is the fence term that is on disk.
+	// A fence makes a node refuse leaders below a term. The field fenced is the requested fence term,
+	// and the field kept is the fence term that is on disk.
 	fenced, kept uint64
 	// This is the last term in which the node transferred leadership.
 	handed uint64
@@ -678,7 +678,7 @@ func (w *world) checkBest(n *node, p Promotion) {
 	}
 }
 
-// leader returns the running node that leads the highest term, nil when none does.
+// leader returns the running node that is leader in the highest term, or nil if there is none.
 func (w *world) leader() *node {
 	var best *node
 	for _, n := range w.nodes {

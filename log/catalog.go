@@ -86,10 +86,10 @@ func (c *catalog) apply(r record) {
 		}
 		g.known = true
 		if r.kind == kindEntry {
-			// A new entry discards the group's entries from the new entry's index on, but only those above the
-			// floor (the position of the group's checkpoint). At or below the floor, the new entry replaces only
-			// the entry with the same index. The later entries up to the floor need not be discarded: for each of
-			// them, a newer record follows in the log and replaces it.
+			// A new entry discards the group's entries that have the same or a higher index. This applies only
+			// above the floor (the position of the group's checkpoint). At or below the floor, the new entry
+			// replaces only the entry with the same index. The later entries up to the floor need not be
+			// discarded: for each of them, a newer record follows in the log and replaces it.
 			c.discard(g, max(r.index, g.floor.Index+1))
 		}
 		c.place(g, r, s)

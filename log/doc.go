@@ -50,7 +50,7 @@
 // The byte after the CRC has the record's kind in its low four bits. The high four bits are raft's
 // entry type, or 0 in old records that were written before the log stored the type. The kinds are:
 //
-//	kind 1 entry       a raft entry; discards the group's older entries from its index on
+//	kind 1 entry       a raft entry; discards the group's older entries with this or a higher index
 //	kind 2 rewritten   an entry that compaction copied; only the entry's place changes.
 //	                   `mirrormq log inspect` prints it as "moved"
 //	kind 3 hard state  raft's term, commit index and vote. The field "index" holds the commit
@@ -113,7 +113,7 @@
 //
 // For damage, Open returns a *DamagedError with the file and offset. It also returns one if
 //   - a segment is missing at the front, in the middle, or at the end (only sealed segments have a
-//     side index, so a side index without a later segment reveals the last case)
+//     side index, so if the last segment found has one, a later segment is missing)
 //   - an entry is missing between a group's floor and its last entry
 //   - a group's log ends before its commit index
 //   - the incarnation is missing
@@ -132,8 +132,8 @@
 // stays live for a long time. Compaction works on the oldest segment:
 //
 //  1. The writer appends the live entries as rewritten records, in small pieces, and syncs them.
-//  2. The writer appends the segment's current hard states and a record of the kind "front", and
-//     syncs them.
+//  2. The writer appends each group's hard state again if its newest record is in that segment. It
+//     then appends a record of the kind "front", and syncs these records.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
 // After a crash between any two steps the log opens with the same entries.

@@ -160,7 +160,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 			mustCheckpoint(t, l, 1, 1, i, "")
 		}
 		s := l.Stats()
-		// Entries above the floor (the last checkpoint's index) are live. This test has up to 1,100.
+		// Entries above the floor (the last checkpoint's index) are live. Here there are up to 1,100.
 		largest, live = max(largest, s.DiskBytes), max(live, s.LiveBytes)
 	}
 	// The compactor runs concurrently, and may lag by a batch and a segment.

@@ -127,8 +127,8 @@ func (w *writer) run() {
 	}
 }
 
-// commitAll commits items in batches of bounded size. The task t is written with the first batch,
-// unless t.run is set: such a task runs after the last batch.
+// commitAll commits items in batches of bounded size. If t.run is set, the task t runs after the last
+// batch. Otherwise the task is written with the first batch.
 func (w *writer) commitAll(items []item, t *task) {
 	for len(items) > 0 {
 		if t == nil {

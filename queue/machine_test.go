@@ -191,7 +191,7 @@ func TestAMachineKeepsNoPayload(t *testing.T) {
 	runtime.KeepAlive(m)
 }
 
-// An entry without ops, such as raft writes for its own purposes, is applied and released.
+// An entry without ops is applied and released. Raft writes such entries for its own purposes.
 func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 	m := NewMachine()
 	var fx Effects

@@ -54,7 +54,8 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 
 // Resume lifts the suspension of channels whose gateway has reconnected, and resends lost deliveries.
 //
-// has(channel, queue, id) reports whether a channel received a message. It is nil if none was lost.
+// The callback has(channel, queue, id) reports whether a channel received a message. The callback
+// is nil if no delivery was lost.
 //
 // resend is called for each lost delivery, in queue order. It must not call the
 // dispatcher.

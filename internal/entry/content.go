@@ -36,8 +36,8 @@ func ContentSize(exchange, key, properties, body int) int {
 	return uvarintLen(exchange) + exchange + uvarintLen(key) + key + uvarintLen(properties) + properties + body
 }
 
-// AppendContentHead appends a content without its body. The caller appends the body as the frames
-// arrive.
+// AppendContentHead appends the encoding of a Content without its body. The caller appends the body
+// as the frames arrive.
 func AppendContentHead(dst, exchange, key, properties []byte) []byte {
 	dst = appendBytes(dst, exchange)
 	dst = appendBytes(dst, key)

@@ -51,7 +51,7 @@ var Options = []Option{
 	{"help", "-h", "--help", On, "", "print this text"},
 }
 
-// Notices returns the output of the switches that only print a text, by Option.Key.
+// Notices returns the output of the switches that only print a text. The map's key is Option.Key.
 func Notices() map[string]string {
 	words := "list show declare delete close purge publish get export import help"
 	for _, l := range listings {

@@ -237,7 +237,7 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	s.applied = applied // Set the applied index last, or putUser would use it as each user's session epoch.
+	s.applied = applied // Set this last. Otherwise putUser would use the applied index as each user's session epoch.
 	s.followPolicies(fx)
 	return s, nil
 }

@@ -16,8 +16,8 @@ type State struct {
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence number of each session
 
-	// queues holds all queues, and owned holds the exclusive ones by owner. inGroup holds the number
-	// of queues in each group.
+	// The map queues holds all queues. The map owned holds the exclusive queues, by owner. inGroup
+	// holds the number of queues in each group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
@@ -40,8 +40,8 @@ type State struct {
 }
 
 // New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
-// exchanges. It also has the user "guest" with the password "guest", who is an administrator with
-// all permissions in that vhost.
+// exchanges. It also has the user "guest", whose password is "guest". This user is an administrator
+// with all permissions in that vhost.
 func New() *State {
 	s := empty()
 	s.addVhost(Vhost{Name: "/", Description: "Default virtual host"})

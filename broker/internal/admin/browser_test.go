@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A browser attaches its saved credentials to a request, whichever site's page sends that request.
+// A browser attaches its saved credentials to a request, even if a page of another site sends it.
 func TestCrossOriginChangesAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		name, header, value, method string

@@ -49,8 +49,8 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required returns the ack quorum for a publish to t. least is the minimum quorum that is requested
-// in the headers of the publish.
+// required returns the ack quorum for a publish to t. The headers of the publish can request a
+// minimum quorum, which is passed in the parameter least.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {
 		return t.quorum
@@ -144,8 +144,8 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 	}
 }
 
-// make computes the route for one or more routing keys. If routing needs the message's headers but the
-// function that returns them is nil, the resulting route has byHeaders set.
+// make computes the route for one or more routing keys. If routing needs the message's headers but
+// the parameter headers is nil, the resulting route has byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
 	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Relocations()}

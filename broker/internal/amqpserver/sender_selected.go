@@ -7,8 +7,8 @@ import (
 )
 
 // rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
-// that the client copied from another message. The result more holds the routing keys from CC and
-// BCC; bcc holds only those from BCC. Few publishes have any of these headers.
+// that the client copied from another message. It returns two lists of routing keys: the first
+// (more) from CC and BCC, and the second (bcc) from BCC only. Few publishes have any of these headers.
 func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
 	var p amqp.Properties
 	if err := p.Parse(properties); err != nil {

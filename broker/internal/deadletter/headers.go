@@ -29,8 +29,8 @@ func ReasonOf(why queue.Cause) Reason {
 // death is one entry of x-death.
 type death struct {
 	queue    string // the queue in which the message died
-	exchange string // the exchange to which the message was published; key is the routing key
-	key      string
+	exchange string // the exchange to which the message was published
+	key      string // the routing key
 	reason   Reason
 	at       time.Time
 }

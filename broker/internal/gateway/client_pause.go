@@ -29,8 +29,8 @@ func (c *Client) checkSession(now time.Time) {
 }
 
 // confirmSession records that a session was alive in the given epoch; each pause starts a new epoch.
-// greeting is the number of the MsgHello that began the session. The result is false if that session
-// has ended since.
+// The parameter greeting is the number of the MsgHello that began the session. The result is false
+// if that session has ended since.
 func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

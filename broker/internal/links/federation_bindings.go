@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// boundFromArgument holds a table for each link that a binding has passed, newest first. Bindings
-	// travel against the messages. Without this record, two clusters that federate each other would
-	// keep each other's bindings for ever.
+	// boundFromArgument holds one table for each link that a binding has crossed, newest first.
+	// Bindings travel upstream, in the opposite direction to messages. Without this record, two
+	// clusters that federate each other would keep each other's bindings for ever.
 	boundFromArgument = "x-bound-from"
-	// followPause lets changes of the topology collect, so that a burst of them costs few comparisons.
+	// followPause is the wait after each comparison of the bindings. Changes of the topology
+	// accumulate meanwhile, so a burst of changes needs only a few comparisons.
 	followPause = 20 * time.Millisecond
-	// An upstream doesn't tell the link when somebody deletes an exchange, and its bindings with it. So
-	// the link repeats its bindings every repairInterval, plus repairPerBinding for each.
+	// Deleting an exchange at the upstream also deletes its bindings, and the link is not told. So the
+	// link declares its bindings again at intervals of repairInterval plus repairPerBinding per binding.
 	repairInterval   = 30 * time.Second
 	repairPerBinding = 10 * time.Millisecond
 )
@@ -47,7 +48,8 @@ type upstreamBinding struct {
 // internalExchange returns the name of one of a link's two internal exchanges.
 func internalExchange(queue, suffix string) string { return queue + " " + suffix }
 
-// rebuild replaces the internal exchange. At every moment, one of the two has the bindings in force.
+// rebuild replaces the internal exchange. At every moment, at least one of the two internal
+// exchanges has a complete set of bindings.
 func (b *binder) rebuild() error {
 	if err := b.ensureSource(); err != nil {
 		return err
@@ -93,7 +95,7 @@ func (b *binder) replace(old, next string, declare bool) error {
 	return b.end.Channel.ExchangeDelete(internalExchange(b.queue, old), false, false)
 }
 
-// ensureSource declares the source exchange like the federated one, unless it exists.
+// ensureSource declares the source exchange if it is missing, with the federated exchange's settings.
 func (b *binder) ensureSource() error {
 	if there, err := b.end.hasExchange(b.link.source); there || err != nil {
 		return err
@@ -143,7 +145,8 @@ func (b *binder) followUntil(ctx context.Context) error {
 	}
 }
 
-// repair repeats all bindings. If an exchange is missing it fails, and the next attempt declares it.
+// repair declares all bindings again. If an exchange is missing, repair fails, and the link's next
+// attempt declares the exchange.
 func (b *binder) repair() error {
 	name := internalExchange(b.queue, b.suffix)
 	for _, u := range b.bound {
@@ -190,8 +193,9 @@ func (b *binder) update() (applied uint64, err error) {
 	return applied, nil
 }
 
-// upstreamArguments returns the arguments that a binding gets at the upstream. A binding travels only as
-// far as messages can come from, and never back to a site that it has passed.
+// upstreamArguments returns the arguments that a binding gets at the upstream. A binding travels
+// upstream only as many hops as messages may travel downstream. It never returns to a site that it
+// has passed through.
 func (l *federationLink) upstreamArguments(local codec.Table, there topology.Site, suffix string) (arguments codec.Table, travels bool) {
 	hops := l.maxHops
 	list, _ := local[boundFromArgument].([]any)
@@ -210,14 +214,16 @@ func (l *federationLink) upstreamArguments(local codec.Table, there topology.Sit
 		passed = append(passed, hop)
 	}
 	newest := codec.Table(l.here.Fields())
-	// The suffix keeps the bindings of the two internal exchanges apart. A RabbitMQ that passes them on
-	// would otherwise remove the new exchange's bindings together with the old one's.
+	// The suffix keeps the bindings of the two internal exchanges apart. A RabbitMQ upstream may pass
+	// the bindings on to its own upstream. Without the suffix, it would remove the new exchange's
+	// bindings together with the old exchange's.
 	newest["exchange"], newest["hops"] = l.id.Vhost+":"+l.id.Name+" "+suffix, int16(hops)
 	arguments = codec.Table{}
 	maps.Copy(arguments, local)
 	arguments[boundFromArgument] = append([]any{newest}, passed...)
 	if local["x-match"] == "all-with-x" {
-		// No message would match the new argument. The federated exchange applies the full condition.
+		// With all-with-x, messages would have to match boundFromArgument too, and none would. The
+		// federated exchange still applies the full condition.
 		arguments["x-match"] = "all"
 	}
 	return arguments, true

@@ -62,7 +62,7 @@ func (m *moveTopology) start(name, until string) {
 	}
 }
 
-// run makes one attempt of the move "m". batch answers its requests.
+// run makes one attempt of the move "m". The function batch answers the move's requests.
 func (m *moveTopology) run(batch func(httpapi.MoveRequest) (httpapi.Moved, int, error)) error {
 	config := &Config{Metadata: m, Logger: slog.New(slog.DiscardHandler)}
 	config.MoveBatch = func(_ context.Context, _, _ string, r httpapi.MoveRequest) (httpapi.Moved, int, error) {

@@ -21,8 +21,9 @@ const (
 	// maxQueryTime limits the time spent asking a group which queues it still has. Queues that the
 	// group lacks must be unregistered soon afterwards, because its answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners limits how many closed connections are remembered although the local topology shows no
-	// queue of theirs. Such a connection may own a queue registered while this broker was cut off.
+	// maxOwners limits how many closed connections are remembered. It applies only to connections that
+	// own no queue in the local topology. Such a connection may still own a queue that was registered
+	// while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
@@ -35,8 +36,8 @@ const (
 // So each attempt asks the group again whether it has the queue.
 type removals struct {
 	mu sync.Mutex
-	// queues cannot outgrow the queue registry. Each queue in this map was still registered when it
-	// was added, or during the last attempt that reached the topology's leader.
+	// The queues map cannot outgrow the queue registry. Each queue in the map was still registered
+	// when it was added, or during the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
 	owners map[string]struct{}
 	// running is true while finishRemovals runs.

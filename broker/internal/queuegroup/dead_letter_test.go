@@ -112,8 +112,8 @@ func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 	}
 }
 
-// Regression: a leader dead-lettered a message above the length limit and was then lost or deposed.
-// The next leader had room for the message and delivered it.
+// Regression: a queue exceeded its length limit. The leader dead-lettered a message, and was then
+// lost or deposed. The next leader had room for the message and delivered it.
 func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 	begin := func(t *testing.T) (*leaderUnderTest, *deposedConsensus) {
 		u := newLeaderUnderTest(t, "b1")
@@ -193,9 +193,10 @@ func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 	}
 }
 
-// A target queue drops any dead letter whose sequence number is at most the settled sequence, even
-// if the next leader publishes it. So the settled sequence must not advance past a dead message
-// that is still in its source queue.
+// All dead messages up to the settled sequence have left their source queue. A target queue drops
+// any dead letter whose sequence number is at most the settled sequence, even if the next leader
+// publishes that dead letter. So the settled sequence must not advance past a dead message that is
+// still in its source queue.
 func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// The leader asks the mirrors once per round of its loop, and answers the reads in order.
+// The leader asks the mirrors to confirm its leadership once per round of its loop. It answers the
+// reads in order.
 func TestReadsOfARoundShareAReadIndex(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	var told []int

@@ -25,8 +25,8 @@ func oneHeld(t *testing.T, data string) (*broker.Broker, *bt.Raw) {
 	return b, c
 }
 
-// expectGets fetches a range of messages with basic.get. Message i must have the redelivered flag
-// if i < redelivered.
+// expectGets fetches a range of messages with basic.get. A message must have the redelivered flag
+// if its number is below the parameter redelivered.
 func expectGets(c *bt.Raw, from, to, redelivered int) {
 	c.T.Helper()
 	for i := from; i < to; i++ {

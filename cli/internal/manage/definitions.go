@@ -40,11 +40,11 @@ Examples:
 			Flags:  api.Flags(vhost("export only `VHOST`; the output has neither the vhost's name nor users")),
 			Action: exportDefinitions,
 		}, {
-			Name: "import", Usage: "create the definitions that a MirrorMQ or RabbitMQ file lists", ArgsUsage: "FILE",
+			Name: "import", Usage: "create the definitions listed in a MirrorMQ or RabbitMQ file", ArgsUsage: "FILE",
 			Description: `Imports everything or nothing. On failure, the error names the definition at fault.
 Use - for standard input. Nothing is deleted. Existing queues, exchanges and
 bindings stay unchanged, and are reported if the file defines them differently. The
-file overwrites existing users, permissions, policies, limits and parameters.
+import overwrites existing users, permissions, policies, limits and parameters.
 
 Examples:
    mirrormq definitions import rabbitmq.json

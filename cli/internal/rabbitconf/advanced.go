@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// unreadable is the key of a setting that stands for text that can't be read, and that may be about
-// security. The value says why.
+// unreadable is the key of a placeholder setting. The placeholder stands for text that can't be
+// read and may be about security. Its value says why the text can't be read.
 const unreadable = "(unreadable)"
 
 // readTerms reads a file of Erlang terms, if it exists.
@@ -106,8 +106,8 @@ func (p *parser) addTerm(s Setting, application, key string, value term) {
 	}
 }
 
-// flatten adds a setting for each scalar of a term. The key of a pair, or else the position in a list,
-// extends the setting's key.
+// flatten adds a setting for each scalar of a term. It extends the setting's key with the key of a
+// pair, or else with the position in a list.
 func (p *parser) flatten(s Setting, value term) {
 	key, inner, isPair := value.pair()
 	switch {
@@ -120,7 +120,7 @@ func (p *parser) flatten(s Setting, value term) {
 	case isPair && key == "encrypted":
 		s.Value = "encrypted:" + inner.text
 		p.put(s)
-	case isPair && !strings.HasPrefix(s.Key, "auth_backends."): // There, a pair holds two backends.
+	case isPair && !strings.HasPrefix(s.Key, "auth_backends."): // In auth_backends, a pair holds two backends.
 		s.Key += "." + key
 		p.flatten(s, inner)
 	default:

@@ -32,7 +32,8 @@ func forbidsPasswords(t *translator, _ Setting) bool {
 // ignore handles a setting that needs neither a flag nor a note.
 func ignore(*translator, Setting) {}
 
-// onlyIf returns a handler for a setting whose given value describes what the broker does anyway.
+// onlyIf returns a handler that accepts only the given value, which describes what the broker does
+// anyway. A setting with any other value is left out, with the given reason.
 func onlyIf(value, why string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		if s.Value != value {
@@ -41,7 +42,8 @@ func onlyIf(value, why string) func(*translator, Setting) {
 	}
 }
 
-// relativeWatermark translates the share of memory, unless there is also a size, which wins.
+// relativeWatermark translates the watermark that is given as a share of memory. If an absolute
+// watermark is set too, the absolute one takes precedence.
 func relativeWatermark(t *translator, s Setting) {
 	if t.values["vm_memory_high_watermark.absolute"] != "" {
 		t.leave(s, "vm_memory_high_watermark.absolute takes precedence")
@@ -111,10 +113,10 @@ var rules = []rule{
 	{key: "load_definitions", do: definitionsPath},
 	{key: "management.load_definitions", do: definitionsPath},
 	{key: "definitions.local.path", do: definitionsPath},
-	{key: "definitions.import_backend", do: onlyIf("local_filesystem", "load-definitions names a file")},
+	{key: "definitions.import_backend", do: onlyIf("local_filesystem", "load-definitions reads only local files")},
 	{key: "definitions.skip_if_unchanged", do: onlyIf("true", "unchanged definitions are always skipped")},
-	{key: "definitions.https.url", why: "the broker starts with guest, not with these users: save the file and name it in load-definitions", risky: unless()},
-	{key: "definitions.*", why: "load-definitions names a file"},
+	{key: "definitions.https.url", why: "the broker starts with guest, not with the users defined at this URL: save the file and name it in load-definitions", risky: unless()},
+	{key: "definitions.*", why: "load-definitions reads only local files"},
 	{key: "heartbeat", flag: "heartbeat", into: seconds},
 	{key: "frame_max", flag: "frame-max", into: limit},
 	{key: "channel_max", flag: "channel-max", into: limit},

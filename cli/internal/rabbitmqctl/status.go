@@ -87,7 +87,8 @@ func (x *ctl) sizeFormat() (func(bytes int64) string, error) {
 	}, nil
 }
 
-// memoryBreakdown has one category, because Go's heap does not tell queues from connections.
+// memoryBreakdown reports a single category, because Go's heap does not distinguish the memory of
+// queues from the memory of connections.
 func memoryBreakdown(ctx context.Context, x *ctl, _ []string) error {
 	size, err := x.sizeFormat()
 	if err != nil {

@@ -61,8 +61,8 @@ type event struct {
 
 // supervise runs the broker until ctx ends or the broker is removed from the cluster. With
 // --restart, supervise restarts a broker that dies. Without that flag, it waits for the user to
-// restart the broker and then watches the new process (adopt). The last event is always
-// brokerGaveUp.
+// restart the broker and then watches the new process (see localBroker.adopt). The last event is
+// always brokerGaveUp.
 func (b *localBroker) supervise(ctx context.Context, l *localCluster, events chan<- event) {
 	defer func() {
 		close(b.ended)
@@ -171,8 +171,8 @@ func (b *localBroker) wasRemoved() bool {
 // isMember returns false once the broker has exited because it was removed from the cluster.
 func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.removed }
 
-// unlessAsked returns nil if err only says that our own stop signal ended the process before its
-// clean shutdown. For any other cause of the exit, it returns err.
+// unlessAsked returns nil if err means that our own stop signal ended the process before it could
+// shut down cleanly. For any other cause of the exit, it returns err.
 func unlessAsked(err error) error {
 	var ended *exec.ExitError
 	if errors.As(err, &ended) {

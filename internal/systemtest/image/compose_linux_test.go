@@ -45,7 +45,7 @@ type project struct {
 
 var projects, containers atomic.Int32
 
-// newProject returns a project with an empty directory. It skips the test if that can't run.
+// newProject returns a project with an empty directory. It skips the test if containers can't run.
 func newProject(t *testing.T) *project {
 	t.Helper()
 	if *binary == "" {
@@ -168,8 +168,8 @@ func (p *project) start(name string) *container {
 	return c
 }
 
-// create returns a new container for a service. Without a host name in the compose file, each
-// container gets another one.
+// create returns a new container for a service. If the compose file sets no host name, each
+// container gets a different host name.
 func (p *project) create(name string) *container {
 	p.t.Helper()
 	s := p.services[name]
@@ -207,8 +207,8 @@ func (p *project) create(name string) *container {
 }
 
 // mountVolumes mounts the image's anonymous volumes, and the service's volumes over them. A new
-// volume starts as a copy of the image's directory, and a missing directory of the project is
-// created for root.
+// volume starts as a copy of the image's directory. If a service mounts a directory of the project
+// that does not exist, the directory is created with root as its owner.
 func (p *project) mountVolumes(c *container) {
 	p.t.Helper()
 	var volumes []string

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// replaced matches the names that stand for the built image.
+// replaced matches the image names for which the tests substitute the built image.
 var replaced = regexp.MustCompile(`^(rabbitmq:3-management|localhost/mirrormq:[0-9.]+-rabbitmq)$`)
 
 // build applies the Dockerfile in dir to the container. It knows only the forms of the instructions

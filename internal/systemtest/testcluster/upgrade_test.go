@@ -46,7 +46,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.upgrade(one, today)
 	}
 	r.changeQueues()
-	r.putShovel(b[0], "mixed") // An owner in this op would stop the broker that runs the old release.
+	r.putShovel(b[0], "mixed") // The shovel must be stored without an owner: an op with an owner would stop the old release.
 	for _, leader := range b {
 		r.lead(leader)
 		r.changeQueues()
@@ -78,8 +78,8 @@ func (r *run) putShovel(b *Broker, name string) {
 	r.must(b.ask(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, strings.NewReader(value), nil))
 }
 
-// startShovels expects each of the named shovels to be stopped, and to run after an administrator's
-// restart. The names must be sorted.
+// startShovels expects each of the named shovels to be stopped, and to run once an administrator
+// has restarted it. The names must be sorted.
 func (r *run) startShovels(b *Broker, names ...string) {
 	r.t.Helper()
 	for i, name := range names {

@@ -140,7 +140,7 @@ func (w *Wire) carry(from, to net.Conn, there bool) {
 	}
 }
 
-// Set changes the modes of the bytes to the target (there) and from the target (back).
+// Set changes the modes of both directions: to the target (there) and from the target (back).
 func (w *Wire) Set(there, back Mode) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
