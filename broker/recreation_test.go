@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A deletion that stops halfway leaves the queue in the registry, and the queue is recreated.
+// If a deletion stops halfway, the queue is gone from its group but is still registered in the
+// topology. The broker then recreates the queue in the group.
 func TestARecreatedQueueRepeatsNoIdentity(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -38,7 +39,8 @@ func TestARecreatedQueueRepeatsNoIdentity(t *testing.T) {
 	}
 }
 
-// A deleted queue leaves its group before it leaves the topology, so a publish still has a route.
+// A deleted queue is removed from its group first and from the topology later. In between, a publish
+// is still routed to the queue.
 func TestOnlyALinkGetsANackIfAllItsQueuesWereJustDeleted(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
@@ -61,7 +63,7 @@ func TestOnlyALinkGetsANackIfAllItsQueuesWereJustDeleted(t *testing.T) {
 		confirm, err := ch.PublishWithDeferredConfirm(exchange, "a", true, false, amqp091.Publishing{})
 		bt.Must(t, err)
 		if got := confirm.Wait(); got != want {
-			t.Errorf("a publish to %q is acked: %v, want %v", exchange, got, want)
+			t.Errorf("a publish to the exchange %q: got acked=%v, want %v", exchange, got, want)
 		}
 	}
 	deleteFromGroup := func(name string) {

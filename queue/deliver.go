@@ -119,8 +119,9 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 // reached the head of the queue.
 //
 // If Get returns false and that number is 0, nothing is ready or there is no such queue. If Get
-// returns false and that number is not 0, the next message lies above the high-water mark. The caller
-// may then retry Get once the ops from AppendReserves, which raise the mark, are applied.
+// returns false and that number is not 0, the next message lies above the high-water mark (the highest
+// id that may be delivered). The ops from AppendReserves raise the mark. The caller may retry Get once
+// those ops are applied.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)

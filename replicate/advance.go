@@ -157,8 +157,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// One of the responses may tell an earlier leader that some entries are stored, although this write
-	// replaces those entries. The replaced entries never reached the disk, so that response is dropped.
+	// A response may tell an earlier leader that its entries are stored, although this write replaces
+	// those entries before they ever reached the disk. So responses of earlier terms are dropped.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
@@ -225,7 +225,7 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 			n.outbox = append(n.outbox, m)
 			continue
 		}
-		// The error is ignored: raft returns one if this member was removed from the group.
+		// The error is ignored: raft returns an error if this member was removed from the group.
 		_ = n.raft.Step(m)
 		n.dirty = true
 	}

@@ -53,9 +53,9 @@ func NewReader(r io.Reader, maxFrame uint32) *Reader {
 	return f
 }
 
-// SetSlot makes the Reader release the slot while it waits for data. The Reader also yields the slot
-// before each read, so that a busy peer can't monopolize the slot. The caller must hold the slot when
-// it calls SetSlot, and holds it again after every call of Next.
+// SetSlot gives the Reader a slot (a permission to run), which it releases while it waits for data.
+// The Reader also releases and retakes the slot before each read, so that a busy peer can't monopolize
+// the slot. The caller must hold the slot when it calls SetSlot, and holds it again after every Next.
 func (r *Reader) SetSlot(slot Slot) { r.slot = slot }
 
 // Received returns the number of bytes read so far. Safe from any goroutine.

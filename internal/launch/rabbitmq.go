@@ -77,7 +77,7 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 func (RabbitMQ) Tool(ctx context.Context, c Config, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, name), args...)
 	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
-	// One scheduler that doesn't spin saves CPU time.
+	// To save CPU time, the tool runs with a single Erlang scheduler and without busy waiting.
 	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}")
 	return cmd
 }
@@ -104,8 +104,8 @@ func rabbitEnvironment(c Config) []string {
 	}
 }
 
-// ready checks that the node answers an AMQP protocol header, because RabbitMQ opens its listeners
-// last. With the management plugin it also checks the HTTP API.
+// ready checks that the node answers an AMQP protocol header. That shows that startup is complete,
+// because RabbitMQ opens its listeners last. With the management plugin, ready also checks the HTTP API.
 func (RabbitMQ) ready(ctx context.Context, c Config) error {
 	if err := greeted(ctx, c.AMQPPort); err != nil {
 		return err
@@ -165,8 +165,9 @@ func (RabbitMQ) version(ctx context.Context) string {
 const mapperPatience = 5 * time.Second
 
 // cleanup stops the Erlang port mapper that the node left behind. Only this node and its cluster
-// use that mapper. The mapper refuses to stop while it believes that a node is running. If c.members
-// is empty, the last node has exited, so cleanup retries for up to mapperPatience.
+// use that mapper. The mapper refuses to stop while it believes that a node is running. An empty
+// c.members means that the last node has exited. In that case the mapper will soon notice the exit, so
+// cleanup retries for up to mapperPatience.
 func (RabbitMQ) cleanup(c Config) {
 	deadline := time.Now().Add(mapperPatience)
 	for {

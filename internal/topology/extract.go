@@ -80,8 +80,9 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 }
 
 // extractRules copies the limits and parameters of the extracted vhosts and users. It copies global
-// parameters only if all vhosts are selected. It omits moves and the owners of parameters, so that a
-// restored link stays stopped: the original link may still be running.
+// parameters only if all vhosts are selected. It omits moves, and it omits the owner of each parameter.
+// Without an owner, a restored link stays stopped. That is intended, because the original link may
+// still be running.
 func (s *State) extractRules(to *State, do func(op)) {
 	for _, of := range s.Limited() {
 		for name, most := range s.LimitsOf(of) {

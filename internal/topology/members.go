@@ -19,7 +19,7 @@ type Members struct {
 	// Brokers is sorted by number. A removed broker stays listed, so that its number and raft ids are
 	// never reused.
 	Brokers []Member `json:"brokers"`
-	// Groups is indexed by entry.GroupID. The topology comes first.
+	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
 }
 

@@ -101,7 +101,7 @@ func TestEffectsListDeletedUsers(t *testing.T) {
 	}
 }
 
-// RabbitMQ stores the hash of an empty password, but refuses logins with it.
+// RabbitMQ stores the hash of an empty password, but refuses logins with an empty password.
 func TestEmptyPasswordIsRefused(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), "")}))

@@ -12,12 +12,13 @@ import (
 type Control interface {
 	// Clients returns which AMQP clients the broker serves.
 	Clients() httpapi.Clients
-	// Adjust changes the running broker. Stop makes it stop cleanly, and returns at once. Both return
-	// ErrRefused if the broker can't do that.
+	// Adjust changes the settings of the running broker. Stop begins a clean shutdown of the broker, and
+	// returns at once. Both methods return ErrRefused if the broker can't carry out the request.
 	Adjust(context.Context, httpapi.Settings) error
 	Stop() error
 	// PurgeQueue and DeleteQueue check no permissions. They serve the local operator, who has no user
-	// for an AMQP login. DeleteQueue returns ErrInvalid if a condition does not hold.
+	// account with which to log in over AMQP. DeleteQueue returns ErrInvalid if ifUnused or ifEmpty is
+	// set and that condition does not hold.
 	PurgeQueue(ctx context.Context, vhost, name string) error
 	DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error
 }

@@ -96,7 +96,7 @@ func TestHistorySurvivesCounterReset(t *testing.T) {
 	}
 }
 
-// One broker has already taken its newest sample, and another has not.
+// The brokers are out of step: one has already taken the latest sample, while the others lag behind.
 func TestHistoryIsSummedAcrossBrokers(t *testing.T) {
 	s, fakes := brokersOf()
 	for i, f := range fakes {

@@ -93,7 +93,7 @@ func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	}
 }
 
-// Browsers don't let HTTP overwrite a Secure cookie of the same name.
+// HTTPS needs its own cookie name, because browsers don't let an HTTP response overwrite a Secure cookie.
 func TestHTTPSHasACookieOfItsOwn(t *testing.T) {
 	s := newServer(newFake())
 	plain := signIn(s, "application/json", signingIn).Result().Cookies()[0]

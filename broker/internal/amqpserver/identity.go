@@ -11,7 +11,7 @@ import (
 // identities is the state of a consumer that asked for the identities of its messages. It is owned
 // by the connection's writer goroutine.
 type identities struct {
-	// version is the topology's version for which the next two fields were computed, if known is set.
+	// If known is set, available and lostBrokers were computed for this version of the topology.
 	version     uint64
 	known       bool
 	available   bool
@@ -28,15 +28,17 @@ func identitiesFor(arguments amqp.Table) *identities {
 }
 
 // identifies reports whether this broker can promise that no two messages have the same identity.
-// A group that doesn't sync its log may lose committed entries while a gateway's session lives on.
-// Below topology.LinkLevel, a queue that is recreated after a crash starts again at id 1.
+// An identity could repeat in two cases. A group that doesn't sync its log may lose committed entries,
+// and reuse their message ids within the same gateway session. And below the format level
+// topology.LinkLevel, a queue that is recreated after a crash starts again at message id 1.
 func (s *Server) identifies(state *topology.State) bool {
 	return s.config.SyncsAlways && state.FormatLevel() >= topology.LinkLevel
 }
 
 // follow brings the fields up to date with the topology. Once a queue has begun to leave a group,
-// that group's deliveries get no identity. A late publish to that group takes an id that the next
-// group also uses, and the queue may bring the other message back later.
+// that group's deliveries get no identity. The reason is that a late publish to the old group takes an
+// id that the new group also gives to another message. If the queue later returned to the old group
+// with that other message, the two messages could have the same identity.
 func (ids *identities) follow(to *consumer) {
 	server := to.channel.conn.server
 	version := server.metadata.Version()

@@ -34,8 +34,8 @@ const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
 type relocations struct {
-	// adopted holds a value of the counter Metadata.Relocations. All publishes that were
-	// routed while the counter was lower have been submitted.
+	// adopted is a value of the counter Metadata.Relocations. The connection has submitted all
+	// publishes that it routed while the counter was below this value.
 	adopted atomic.Uint64
 	// idle is set while no publish is buffered. The next publish is routed only after this flag is
 	// cleared. committing counts the transactions that are being submitted.
@@ -135,7 +135,7 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			// No group reports the deletion to a consumer that was about to follow its queue.
+			// The queue was deleted before the consumer could follow it, so no group tells the consumer.
 			c.consumerCancelled(s.id)
 		}
 	}
@@ -355,7 +355,8 @@ func (tx *transaction) followQueues(c *connection) {
 // about to be relocated.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	if relocated && tx.fansOut {
-		// The new group may get the same publish for another queue, and would drop one as a duplicate.
+		// The new group may also get this publish for another queue. If both copies named their
+		// producer, the group would drop one copy as a duplicate.
 		o.DropProducer()
 	}
 	to := make(map[*groupBuffer][]entry.QueueID)

@@ -31,7 +31,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 		b := &m.Brokers[i]
 		switch {
 		case b.State == topology.Removed && slices.Contains(b.RaftIDs, id):
-			return nil, fmt.Errorf("these are the data of %s, which was removed from the cluster: empty the data directory", b.Name)
+			return nil, fmt.Errorf("the data directory belongs to %s, which was removed from the cluster: empty the data directory", b.Name)
 		case b.State == topology.Removed:
 		case b.Name == name && b.RaftID() == id:
 			return nil, nil
@@ -43,7 +43,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 	}
 	next := m.NextVersion()
 	number := next.Next
-	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) { // The founders' slots are reserved.
+	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) { // The founders' slots (see backboneSlot) are reserved.
 		if number++; number == next.Next+slots {
 			return nil, fmt.Errorf("the cluster has %d brokers, and can't have more", len(taken))
 		}
@@ -152,7 +152,7 @@ func (c *Cluster) startDisconnect(removed topology.Member) {
 	isDisconnecting := c.isDisconnecting(removed.Name)
 	c.disconnecting[removed.Name] = removed
 	if isDisconnecting {
-		return // The goroutine already running for this name handles this broker too.
+		return // A goroutine is already disconnecting an earlier broker of this name, and will handle both.
 	}
 	c.Spawn(func() {
 		for ends := false; !ends; removed, ends = c.finishDisconnect(removed) {

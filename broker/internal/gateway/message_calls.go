@@ -64,7 +64,7 @@ func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
 
-// Uncredited reads a MsgAttach.
+// Uncredited returns the number of unwritten deliveries that a MsgAttach reports.
 func (m *Message) Uncredited() int { return int(m.n) }
 
 // NewAttachReply carries a consumer's precedence. The leader also sends this reply, with the call
@@ -93,7 +93,7 @@ func NewGet(id queue.ChannelID, q entry.QueueID, noAck bool) *Message {
 	return &Message{Kind: MsgGet, Channel: id, Queue: q, n: flagBits(noAck)}
 }
 
-// NoAck reads a MsgGet.
+// NoAck reports whether a MsgGet has its no-ack flag set.
 func (m *Message) NoAck() bool { return m.flag(0) }
 
 // NewGetReply carries one delivery, and the number of ready messages that remain.
@@ -112,7 +112,8 @@ func NewDeadLetter(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *M
 	return &Message{Kind: MsgDeadLetter, Channel: id, Queue: q, Ranges: ranges}
 }
 
-// NewAwaitDeadLetters is answered once a queue's pending dead letters are in their target queues.
+// NewAwaitDeadLetters builds a request that is answered once a queue's pending dead letters are in
+// their target queues.
 func NewAwaitDeadLetters(q entry.QueueID) *Message {
 	return &Message{Kind: MsgAwaitDeadLetters, Queue: q}
 }

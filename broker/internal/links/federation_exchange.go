@@ -18,8 +18,9 @@ import (
 //	source exchange --(the keys that are bound here)--> internal exchange --> upstream queue
 //
 // The queue collects messages while the link is down. AMQP can't list bindings, so after a reconnect
-// the link can't tell which are stale. It builds a second internal exchange, and then deletes the
-// first. A message that passes both reaches the queue only once.
+// the link can't tell which bindings at the upstream are stale. The link therefore builds a second
+// internal exchange with the current bindings, and then deletes the first exchange. A message that
+// passes through both exchanges reaches the queue only once.
 
 var (
 	// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
@@ -33,7 +34,7 @@ var suffixes = []string{"A", "B"}
 // runExchange makes one attempt of an exchange link.
 func (l *federationLink) runExchange(ctx context.Context, a *Attempt) error {
 	err := l.runExchangeWith(ctx, a, topology.UpstreamExchangeKind)
-	if errors.Is(err, errUnknownKind) { // That refusal closes the connection.
+	if errors.Is(err, errUnknownKind) { // The upstream has closed the connection, so start over.
 		return l.runExchangeWith(ctx, a, amqp.ExchangeFanout)
 	}
 	return err
@@ -84,8 +85,8 @@ func (l *federationLink) downstream() topology.Downstream {
 	return topology.Downstream{Site: l.here, MaxHops: l.maxHops}
 }
 
-// tablesIn returns the tables in a list of hops. A client may have put anything there; the rest is
-// left out, because RabbitMQ would count it as hops.
+// tablesIn returns the tables in a list of hops. A client may have put anything into the list. Items
+// that are not tables are left out, because RabbitMQ would count them as hops.
 func tablesIn(value any) (tables []any) {
 	list, _ := value.([]any)
 	for _, item := range list {
@@ -96,8 +97,9 @@ func tablesIn(value any) (tables []any) {
 	return tables
 }
 
-// upstreamQueue returns the name of the link's queue in a vhost of the upstream. The name is
-// RabbitMQ's, so a cluster that replaces a RabbitMQ and takes its name continues with its queue.
+// upstreamQueue returns the name of the link's queue in a vhost of the upstream. RabbitMQ uses the
+// same name. So if this cluster replaces a RabbitMQ cluster and takes over its cluster name, the link
+// continues with the existing queue.
 func (l *federationLink) upstreamQueue(vhost string) string {
 	name := "federation: " + l.source + " -> " + l.here.Cluster
 	if vhost != l.id.Vhost {
@@ -133,7 +135,8 @@ func (l *federationLink) declareUpstreamQueue(a *Attempt, e *End, name string) e
 }
 
 // checkNamesake returns errNamesake if another cluster with this cluster's name consumes from the link's
-// queue. Each cluster would get only half of the messages. Only a MirrorMQ upstream can tell.
+// queue. In that case each cluster would get only half of the messages. The check works only if the
+// upstream is a MirrorMQ cluster.
 func (l *federationLink) checkNamesake(e *End, queue string) error {
 	if siteOf(e).ClusterID == "" {
 		return nil

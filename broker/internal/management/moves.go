@@ -13,8 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// checkRunsMoves returns why the cluster can't run moves, or nil. Below topology.LinkLevel the error
-// is ErrNotFound. Brokers of older releases answer 404 too, so clients need only one fallback.
+// checkRunsMoves returns why the cluster can't run moves, or nil. Below the format level
+// topology.LinkLevel the error is ErrNotFound (HTTP 404). Brokers of older releases answer 404 too, so
+// clients can handle both cases with the same fallback.
 func (s *Source) checkRunsMoves() error {
 	if err := s.Opened(); err != nil {
 		return err

@@ -42,7 +42,7 @@ const (
 	pageSize = 256
 	// partTime is the approximate time limit of one request.
 	partTime = time.Second
-	// partBytes is about how many bytes of messages one request returns or moves.
+	// partBytes is the approximate limit on the bytes of messages that one request returns or moves.
 	partBytes = 2 << 20
 )
 
@@ -87,7 +87,7 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns up to limit messages of a queue. bytes bounds the length of each body.
+// Browse returns up to limit messages of a queue. Each body is cut to the given number of bytes.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive

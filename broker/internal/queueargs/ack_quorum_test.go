@@ -48,7 +48,7 @@ func TestAHeaderOnlyRaisesTheQuorum(t *testing.T) {
 	for _, r := range []struct{ queue, header, want replicate.Quorum }{
 		{atMajority, atLeader, atMajority}, {atMajority, 2, atMajority}, {atMajority, 4, 4}, {atMajority, atAll, atAll},
 		{atLeader, atLeader, atLeader}, {atLeader, atMajority, atMajority}, {atLeader, atAll, atAll},
-		{atLeader, 2, atMajority}, // The quorum is raised to the majority, because elections ignore quorums from headers.
+		{atLeader, 2, atMajority}, // Raised to the majority: elections look for confirmed entries by the queues' quorums only.
 		{2, atLeader, 2}, {2, 2, 2}, {2, atMajority, atMajority}, {2, 4, 4},
 		{4, atMajority, 4}, {4, atAll, atAll}, {atAll, 4, atAll}, {atAll, atLeader, atAll},
 	} {

@@ -9,8 +9,8 @@ import (
 )
 
 // A former leader may hold an uncommitted entry at an index that a checkpoint replaces. Regression:
-// a consumer that waited for that index read it before the log had stored the checkpoint, and so got
-// another message's bytes.
+// a consumer was waiting for the entry at that index. It read the old entry before the log had stored
+// the checkpoint, and so got another message's bytes.
 func TestNoEntryOfACheckpointIsReadBeforeItIsInTheLog(t *testing.T) {
 	leader := queue.NewMachine()
 	var fx queue.Effects

@@ -85,9 +85,9 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 	}
 }
 
-// Regression: a client requeued a message, but the leader dropped that client's broker. A second
-// client got the message and acked it. The requeue then arrived late and made the message ready, and
-// a third client got it.
+// Regression: a client requeued a message, but the leader gave up on that client's broker before the
+// requeue arrived. A second client got the message and acked it. The requeue then arrived and made
+// the message ready, and a third client got it.
 func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {

@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// A barrier is an empty submission. A leader proposes one when another leader may have been elected
-// unnoticed. The barrier's commit proves that a majority still follows this leader. Until that
-// commit, nothing is delivered, and no publish is confirmed at a quorum below the majority.
+// A barrier is an empty submission. A leader proposes a barrier when another leader may have been
+// elected without its knowledge. The barrier's commit proves that a majority still follows the proposer.
+// Until that commit, nothing is delivered, and no publish is confirmed at a quorum below the majority.
 //
 // There are two reasons for a barrier:
 //   - The loop was paused for pause.Threshold, as after a SIGSTOP. If the pause exceeds raft's

@@ -103,7 +103,7 @@ func pidOf(ctx context.Context, list, name string) string {
 			continue
 		}
 		var nodes []httpapi.Node
-		_ = a.Get(ctx, "nodes?own=true", &nodes) // A broker that is down is not the leader.
+		_ = a.Get(ctx, "nodes?own=true", &nodes) // Ignore errors: a broker that is down can't be the leader.
 		a.Close()
 		for _, n := range nodes {
 			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports the process id 0 for other brokers.

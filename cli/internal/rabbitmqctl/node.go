@@ -18,7 +18,7 @@ import (
 var nodeCommands = []command{
 	{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, 5 * time.Minute, awaited, awaitStartup},
 	{"wait", "[<pidfile>] [--pid|-P <pid>] [--timeout <timeout>]", "waits until the broker serves clients", 0, 1, 5 * time.Minute, unconnected, wait},
-	{"stop", "[--idempotent] [<pidfile>]", "stops the broker, and waits for that", 0, 1, 0, unconnected, stop},
+	{"stop", "[--idempotent] [<pidfile>]", "stops the broker, and waits until it has stopped", 0, 1, 0, unconnected, stop},
 	{"shutdown", "[--wait] [--no-wait]", "stops the broker", 0, 0, 2 * time.Minute, connected, shutdown},
 	{"stop_app", "", "closes the AMQP ports and connections; the broker keeps its copies up to date", 0, 0, 0, connected, stopApp},
 	{"start_app", "", "serves clients again after stop_app", 0, 0, 0, connected, startApp},
@@ -56,7 +56,8 @@ func (x *ctl) awaitReady(ctx context.Context, gone func() bool) error {
 	}
 }
 
-// wait does not need the pid file to exist, because only the image's rabbitmq-server writes one.
+// wait runs the command "wait". The pid file need not exist, because only the rabbitmq-server command
+// of the container image writes such a file.
 func wait(ctx context.Context, x *ctl, args []string) error {
 	pid, err := x.number("pid", 0)
 	switch {
@@ -121,8 +122,8 @@ func shutdown(ctx context.Context, x *ctl, _ []string) error {
 	return nil
 }
 
-// requestStop asks over HTTP. A signal could hit another process, because a broker in a container
-// has other process ids than its host.
+// requestStop asks the broker over HTTP to stop. A signal could hit the wrong process, because process
+// ids inside a container differ from those on the host.
 func (x *ctl) requestStop(ctx context.Context) error {
 	return x.control(ctx, http.MethodPost, "stop", nil)
 }

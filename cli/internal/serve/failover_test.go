@@ -35,7 +35,7 @@ func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 	publisher.Stderr.WaitFor(t, "connected to ")
 	publisher.Stderr.WaitFor(t, "3,000 messages published, 3,000 confirmed")
 	consumer.Stderr.WaitFor(t, "connected to ")
-	consumer.Stdout.Await("\n", 3000) // The check below reports missing messages.
+	consumer.Stdout.Await("\n", 3000) // If fewer lines arrive, the check below reports the missing messages.
 	if code := consumer.Signal(t, os.Interrupt); code != exit.OK {
 		t.Errorf("exit code %d, want 0: %s", code, consumer.Stderr.WaitFor(t, ""))
 	}

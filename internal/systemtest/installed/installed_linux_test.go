@@ -50,7 +50,7 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	old := start(t)
 	old.notified("READY=1")
 	publish(t, url, "before")
-	apt(t, "install", packages+"/today/mirrormq.deb") // The broker is running; systemd would restart it now.
+	apt(t, "install", packages+"/today/mirrormq.deb") // The old broker keeps running here; under systemd the update would restart it.
 	publish(t, url, "meanwhile")
 	old.stop()
 
