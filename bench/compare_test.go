@@ -132,8 +132,8 @@ func TestCompareABacklog(t *testing.T) {
 	}
 }
 
-// The test uses one consumer. With several, a message in flight from the killed leader to one
-// consumer may reach another consumer out of order.
+// The test uses one consumer. With several, a message may be on its way to one consumer when the
+// leader is killed. That message may then reach another consumer out of order.
 func TestCompareAFailover(t *testing.T) {
 	t.Parallel()
 	d := compare(t, "--against", "null", "--scenario", "failover", "--consumers", "1", "--duration", "1s", "--kill-after", "300ms")

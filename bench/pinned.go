@@ -39,7 +39,8 @@ func (r PinnedReport) Write(w io.Writer) error {
 
 // Pinned holds one message unacked while at least the given number of bytes pass through the same
 // queue, and measures the size of the broker's data directory. The held message must still be there
-// at the end. settle is how long the broker may clean up before the final measurement.
+// at the end. The argument "settle" is the time that the broker gets to clean up before the final
+// measurement.
 func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, scenario Scenario, settle time.Duration) (PinnedReport, error) {
 	scenario.Name, scenario.Queues = "pinned", 1
 	scenario.WarmUp, scenario.Duration = 0, 0

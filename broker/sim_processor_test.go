@@ -6,9 +6,10 @@ import (
 )
 
 // simProcessor pins the driver, which is the goroutine that runs the events, to its processor.
-// Otherwise the runtime would preempt the driver after 10 ms of real time, which on a busy machine
-// can be in the middle of any event. A goroutine woken by that event would then run early, and runs
-// would not be reproducible. Other goroutines run only while the driver sleeps until the next event.
+// Otherwise the runtime would preempt the driver after 10 ms of real time. On a busy machine, that
+// can happen in the middle of any event. A goroutine woken by the event would then run early, and
+// the simulation would not be reproducible. Other goroutines run only while the driver sleeps until
+// the next event.
 //
 // A goroutine that holds the processor must not block or make system calls, because the runtime
 // panics if such a call takes long. So the goroutine's output is buffered until it releases the

@@ -94,8 +94,8 @@ const overheadRound = 20_000
 // BenchmarkOverhead publishes the same messages with amqp091-go and with the SDK in alternating
 // rounds, so that background load affects both alike. It reports the SDK's wall and CPU time
 // relative to amqp091-go, and the SDK's extra allocations per message. The times are the medians of
-// all rounds, and include the broker's share. A case named "A over B" compares the SDK with the
-// setting A against amqp091-go publishing B.
+// all rounds, and include the time that the broker uses. In a case named "A over B", A is the SDK's
+// setting, and B is the content that amqp091-go publishes for comparison.
 func BenchmarkOverhead(b *testing.B) {
 	body := make([]byte, benchSize)
 	id := "p-ABTJVXGG4JHXAHGWYN3EOXDQ56-1000000"

@@ -15,8 +15,8 @@
 //
 // A [Client] holds one connection for consumers and declarations. When its first producer is
 // created, it opens a second connection for publishing. The connections are separate because a broker
-// slows publishers down by not reading their socket, which must not delay a consumer's
-// acknowledgements.
+// slows publishers down by not reading their socket. On a shared connection, that would also delay
+// the consumers' acknowledgements.
 //
 // When a connection breaks, the client connects to another broker, either from its own list or from
 // the list that the cluster has advertised. The client then repeats its declarations. Producers and

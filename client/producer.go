@@ -93,8 +93,8 @@ type Producer struct {
 		backingOff deque // nacked, and waiting for a retry
 		flight     deque // sent, and waiting for a confirm
 		live       int   // the number of messages that have not ended
-		// A generation counts the messages accepted between two calls of Flush. generation is the
-		// current one. flushed holds earlier ones that still have messages without a result.
+		// A generation counts the messages accepted between two calls of Flush. The field generation is
+		// the current one. The field flushed holds earlier generations that still have pending messages.
 		generation *generation
 		flushed    []*generation
 		channel    *channel // the current channel, or nil
@@ -104,8 +104,8 @@ type Producer struct {
 		closed  bool
 		// earlyReturns holds each basic.return that arrived before its message was in the in-flight list.
 		earlyReturns []amqp.Return
-		// callbacks holds observer callbacks to run after unlocking. settled is scratch space for
-		// Producer.sweep.
+		// callbacks holds observer callbacks to run after unlocking. The slice "settled" is scratch space
+		// for Producer.sweep.
 		callbacks []func()
 		settled   []int
 	}

@@ -221,7 +221,7 @@ func TestStoppingBrokerDoesNotRegainLeadership(t *testing.T) {
 	}
 }
 
-// The leader may exit first, while the other brokers still have work to finish.
+// The leader's process may exit first, while the other brokers still have work to finish.
 func TestGroupKeepsALeaderWhileAllBrokersStop(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		w := newWorld(t, seed, 3, 0)

@@ -13,7 +13,8 @@ type Status struct {
 	Term   uint64
 	// Position is the end of the leader's log, from its last beat. It is zero if this broker leads.
 	Position entry.Position
-	// Heard is when the leader was last heard or, without a leader, when leadership was lost.
+	// Heard is when this broker last heard from the leader. If there is no leader, Heard is when
+	// leadership was lost.
 	Heard time.Time
 	// Round is the number of the open election round, 0 for none. Opened is when that round was opened.
 	Round  uint64

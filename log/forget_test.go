@@ -42,9 +42,9 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 	}
 }
 
-// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a commit index, and
-// entries that a conflicting append has discarded. Entries from Append and entries from Refill lie
-// on both sides of the checkpoint.
+// old is a helper that creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a
+// commit index, and entries that a conflicting append has discarded. Entries from Append and entries
+// from Refill lie on both sides of the checkpoint.
 func old(t testing.TB, l *Log) {
 	t.Helper()
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 4, 300), HardState: &HardState{Term: 2, Vote: 7, Commit: 2}})
@@ -68,8 +68,8 @@ func wantOld(t testing.TB, l *Log) {
 	}
 }
 
-// again calls the callback in three situations: now, after reopening the log, and after compaction
-// has dropped all old segments.
+// again is a helper that calls the callback in three situations: now, after reopening the log, and
+// after compaction has dropped all old segments.
 func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 	t.Helper()
 	for range 3 {
@@ -541,7 +541,7 @@ func (p *player) forget() {
 	}
 	_, _, there := p.log.Bounds(id)
 	p.locked(func() {
-		if !there { // If Forget returned an error, only the removal of an old checkpoint failed.
+		if !there { // Forget took effect. Any error from it means only that an old checkpoint was not removed.
 			p.done.apply(p.pending[0])
 		} else if err == nil {
 			p.t.Errorf("group %d still exists after Forget", id)

@@ -1,8 +1,8 @@
 package log
 
 // Preallocation. An fsync after a write that grew the file also waits for the file system's
-// journal, which all writers on the disk share. Such an fsync takes up to twice as long. So records
-// overwrite bytes that the file already has:
+// journal, which all writers on the disk share. Such an fsync takes up to twice as long. To avoid
+// that wait, the log writes records over bytes that the file already has:
 //   - A new segment reuses the file of a segment that compaction has dropped (spares.go).
 //   - After a small batch the writer appends zeros for the next batches. Zeroing a whole segment at
 //     once, or ahead of time in the background, was no faster.
@@ -17,8 +17,8 @@ const (
 	// first as a zero and then as data.
 	preallocateBytes    = 512 << 10
 	maxPreallocateBatch = 64 << 10
-	// zeroPage is how many zeros one call writes. The kernel may cache the bytes of one call as a
-	// unit, and later rewrite the whole unit even if little has changed.
+	// zeroPage is how many zeros one write call writes. It is small because the kernel may cache the
+	// bytes of one call as a unit, and later rewrite the whole unit even if little has changed.
 	zeroPage = 4 << 10
 )
 

@@ -89,7 +89,8 @@ func (p *faulty) start() {
 	p.releaseAgain()
 }
 
-// live runs random operations on the log, as one process would. It returns early if the disk fails.
+// live is the life of one process: it runs random operations on the log. It returns early if the
+// disk fails.
 func (p *faulty) live() {
 	fault := p.fault()
 	for range 80 {

@@ -26,7 +26,7 @@ type release struct {
 	time     time.Time
 	programs []program
 	own      program // the program built for this machine
-	// toolSources has NAME=VERSION for the source of each tool in the images built so far.
+	// toolSources lists the source of each tool in the images built so far, as NAME=VERSION.
 	toolSources []string
 }
 

@@ -46,7 +46,7 @@ type Effects struct {
 type Result struct {
 	Session   entry.SessionID
 	Seq       uint64
-	Duplicate bool       // the submission was applied before, and nothing was done; Ops has only refused publishes
+	Duplicate bool       // the submission was applied before, so nothing was done; Ops then lists only the refused publishes
 	Ops       []OpResult // omits ops that have no result
 }
 
@@ -55,8 +55,8 @@ type OpResult struct {
 	Op   int  // index of the op in the submission
 	Kind Kind // the op's kind
 	Code Code
-	// N is the number of messages purged or deleted. With NotEmpty it is the number of messages in
-	// the queue. With TooOld it is the producer's highest sequence.
+	// N is the number of messages purged or deleted. If Code is NotEmpty, N is the number of messages
+	// in the queue. If Code is TooOld, N is the producer's highest sequence.
 	N uint64
 }
 

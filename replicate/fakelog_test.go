@@ -15,7 +15,7 @@ type fakeLog struct {
 	entries []Entry // entries[i] has index floor.Index+1+i; durable
 	state   *HardState
 
-	// These two fields hold the state machine's state and the group's members as of the floor.
+	// These two fields hold the state machine's state and the group's members at the position floor.
 	machine []Entry
 	members Members
 

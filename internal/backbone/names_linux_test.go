@@ -30,8 +30,8 @@ func newNamedCluster(t *testing.T, n int) (c *cluster, domain string) {
 	}), domain
 }
 
-// named makes b1.DOMAIN, b2.DOMAIN and so on resolve to the given addresses. An empty address leaves
-// its name unresolved.
+// named is a helper that makes b1.DOMAIN, b2.DOMAIN and so on resolve to the given addresses. An
+// empty address leaves its name unresolved.
 func named(t *testing.T, domain string, addresses ...string) {
 	t.Helper()
 	for i, address := range addresses {
@@ -121,7 +121,7 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string
 	}
 }
 
-// The server keeps dialing by itself after a refused login, so the backbone need not redial.
+// The NATS server keeps dialing by itself after a refused login, so the backbone need not redial.
 func TestRefusedLoginTriggersNoRedial(t *testing.T) {
 	t.Parallel()
 	c, domain := newNamedCluster(t, 2)

@@ -80,8 +80,8 @@ func (o *outgoing) mayWrite(l *outLink, f *frame) bool {
 		(transit == 0 || transit+uint64(f.payload) <= uint64(o.b.config.Transit))
 }
 
-// send gives one message to several links; see Backbone.SendLink. It copies the payload, which takes
-// O(bytes), before it takes the lock.
+// send gives one message to several links; see Backbone.SendLink. Copying the payload costs O(bytes),
+// so send makes the copy before it takes the lock.
 func (o *outgoing) send(to []uint8, total int, payload [][]byte) error {
 	cost := int64(total + messageCost)
 	if refusals := o.refusals(to, cost); len(refusals) == len(to) {
@@ -258,7 +258,7 @@ func (o *outgoing) request(n uint8, k kind, c control) {
 	})
 }
 
-// up opens the link to a peer that has come up. outgoing.down closes the link.
+// up is called when a peer has come up, and opens the link to that peer. outgoing.down closes the link.
 func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, linkOpening, epoch) }
 func (o *outgoing) down(n uint8)             { o.restart(n, linkDown, 0) }
 
@@ -337,9 +337,9 @@ const (
 )
 
 // tick resends the "open" frames that are not acked yet, and probes receivers that do not ack. It
-// ends a link's generation if the probes go unanswered for lostAfter. late is how
-// long this process was paused since the last tick, if at all; that time does not count toward
-// timeouts. tick reports whether an ack is outstanding.
+// ends a link's generation if the probes go unanswered for lostAfter. The argument "late" is how long
+// this process was paused since the last tick, if at all; that time does not count toward timeouts.
+// tick reports whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	var lost []uint8
 	o.mu.Lock()

@@ -23,7 +23,7 @@ func newRemote(c *conn) (*remote, error) {
 	o := []nats.Option{
 		nats.Name("mirrormq " + config.Name + " " + c.class.String()),
 		nats.NoEcho(), nats.SkipSubjectValidation(),
-		// Reconnect forever, even if the servers refuse the credentials: they may accept them soon.
+		// Reconnect forever, even if the servers refuse the credentials: the refusal may be temporary.
 		nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.ReconnectBufSize(-1),
 		nats.ReconnectWait(reconnectWait), nats.ReconnectJitter(20*time.Millisecond, 20*time.Millisecond),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { c.disconnected(err) }),
@@ -95,7 +95,7 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 	return err
 }
 
-// connected learns from an external server how large a frame may be.
+// connected is called on each connect, and records how large a frame the external server allows.
 func (c *conn) connected(nc *nats.Conn) {
 	if limit := nc.MaxPayload(); limit > 0 {
 		c.b.serverPayload.Store(limit)

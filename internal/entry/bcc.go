@@ -1,8 +1,8 @@
 package entry
 
 // bccMark is the prefix of the properties field if a Content has BCC keys. A client's properties
-// never begin with these bytes, because in AMQP they would announce a second word of property flags,
-// and brokers refuse such properties.
+// never begin with these bytes. In AMQP, the bytes would mean that a second word of property flags
+// follows, and brokers refuse such properties.
 const bccMark = "\x00\x01"
 
 // Keys is an encoded list of routing keys, each preceded by its length as a uvarint.

@@ -2,8 +2,8 @@ package httpapi
 
 import "log/slog"
 
-// Settings changes the responding broker until it restarts. A zero field changes nothing. It is a
-// MirrorMQ extension.
+// Settings holds changes to the settings of the broker that answers the request. They last until that
+// broker restarts. A zero field changes nothing. Settings is a MirrorMQ extension.
 type Settings struct {
 	MemoryLimit   *Size       `json:"memory_limit,omitempty"`
 	DiskFreeLimit *Size       `json:"disk_free_limit,omitempty"`
@@ -17,7 +17,8 @@ type Size struct {
 	OfMemory float64 `json:"of_memory,omitempty"`
 }
 
-// Clients says which AMQP clients a broker serves. In every state it keeps its copies up to date.
+// Clients says which AMQP clients a broker serves. In every state, the broker keeps its copies of the
+// cluster's data up to date.
 type Clients string
 
 // The states of a broker towards its clients.

@@ -82,8 +82,8 @@ var values = []string{
 
 // crossings is the file that lists the exceptions to TestBrokerPackagesHideTheirInternals. A line
 // begins with "field" for a field that another package's production code uses, and with "tests" for
-// a name that is exported only for tests. Tests of whole brokers need such names to drive loops and
-// inspect internal state. The list may only shrink.
+// a name that is exported only for tests. Tests that run whole brokers need the latter names, in order
+// to drive loops and inspect internal state. The list may only shrink.
 const crossings = "crossings.txt"
 
 func TestBrokerPackagesHideTheirInternals(t *testing.T) {

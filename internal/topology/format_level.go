@@ -13,8 +13,8 @@ import (
 // disk and in messages to one another. The level rises once every broker has announced that it can
 // read the next level. It never falls. This lets brokers of consecutive releases work together.
 //
-// When you add a format, raise FormatLevel (once per release). Write the format only from that
-// level on, but read it at every level. The levels and the formats that they add are:
+// When you add a format, raise FormatLevel (once per release). Write the new format only once the
+// cluster has reached the new level, but read it at every level. Each level adds these formats:
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:

@@ -132,8 +132,9 @@ func (s *stream) close() {
 	delete(s.of.open, s)
 }
 
-// extend sets a deadline unless the server is stopping. set is a deadline setter of s.control. The
-// setter's error is ignored, because the setter fails only with the response writers that tests use.
+// extend sets a deadline unless the server is stopping. The argument "set" is one of the deadline
+// setters of s.control. Its error is ignored, because a setter fails only with the response writers
+// that tests use.
 func (s *stream) extend(set func(time.Time) error, until time.Time) error {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()

@@ -29,8 +29,8 @@ type peerTotal struct {
 	former   []uint64  // totals of the broker's earlier runs
 }
 
-// take records the totals of a broker's reply, and zeroes them in the reply. The argument asked says
-// when the request was sent.
+// take records the totals of a broker's reply, and zeroes them in the reply. The argument "asked" is
+// the time when the request was sent.
 func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

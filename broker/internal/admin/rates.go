@@ -222,8 +222,8 @@ const (
 )
 
 // knownRatesOf returns which rates can be computed from a queue's last two samples. A new queue's
-// rates are 0 until it has two samples. Set joined if this broker is taking its first sample and
-// other brokers may have served the queue earlier.
+// rates are 0 until it has two samples. The argument "joined" means that this broker is taking its
+// first sample, and that other brokers may have served the queue earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
 	case joined, r.before.stale, r.after.stale:

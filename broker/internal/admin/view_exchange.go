@@ -27,8 +27,8 @@ func newBindingView(b *httpapi.Binding) httpapi.Binding {
 
 // propertiesKey identifies a binding among those with the same source and destination. The result
 // consists of the escaped routing key ("~" if empty) and a hash of the arguments, if any. RabbitMQ
-// hashes an Erlang term instead. The difference is harmless, because clients only send the
-// properties key back.
+// hashes an Erlang term instead. The difference is harmless, because clients never compute a
+// properties key: they only send back a key that they have received.
 func propertiesKey(key string, arguments map[string]any) string {
 	name := strings.ReplaceAll(url.PathEscape(key), "~", "%7E")
 	if len(arguments) == 0 {

@@ -40,8 +40,8 @@ type writer struct {
 	credited []*consumer // consumers that have not yet received credit for their written deliveries
 
 	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch
-	// may be stale: the leader may have reassigned its message while this process was paused. The field
-	// stale lists the deliveries that are held back for that reason (see stale.go).
+	// may be stale: the leader may have reassigned its message while this process was paused. The slice
+	// "stale" lists the deliveries that are held back for that reason (see stale.go).
 	epoch uint32
 	stale []delivery
 
@@ -249,7 +249,7 @@ func (w *writer) answerGetEmpty(to *consumer) {
 	w.buffer = amqp.AppendMethod(w.buffer, to.channel.number, &amqp.BasicGetEmpty{})
 }
 
-// skip returns the credit for a delivery that is not written, so that the group can deliver another
+// skip gives credit back for a delivery that is not written, so that the group can deliver another
 // message.
 func (w *writer) skip(to *consumer) {
 	w.addCredit(to)
@@ -269,7 +269,8 @@ func (w *writer) flushFull() error {
 }
 
 // flush writes the buffer, without the deliveries that have become stale since they were encoded.
-// During the write, the body that Bodies.Content last returned may be freed: see writer_large.go.
+// The body that Bodies.Content returned most recently may be freed during the write: see
+// writer_large.go.
 func (w *writer) flush() error {
 	if epoch := w.conn.server.config.Pause.Epoch(); epoch != w.epoch {
 		w.epoch = epoch

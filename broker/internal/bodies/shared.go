@@ -11,8 +11,8 @@ import (
 const (
 	// sharedSlots is how many entries sharedEntries remembers.
 	sharedSlots = 1024
-	// maxSharedMessage is the size of the largest message whose entry is shared. An entry that holds
-	// larger messages has few readers, so sharing that entry would save little.
+	// maxSharedMessage limits sharing: an entry is shared only for messages up to this size. An entry
+	// that holds larger messages has few readers, so sharing that entry would save little.
 	maxSharedMessage = 64 << 10
 )
 

@@ -73,8 +73,9 @@ func (w *Worker) window(id entry.GroupID) *groupWindow {
 	return g
 }
 
-// admit returns one blocked backlog whose window now has room, or nil. If all backlogs were released
-// at once, most would read their messages and then block again. REQUIRES: mu held.
+// admit returns one blocked backlog whose window now has room, or nil. It releases only one, because
+// if all were released at once, most would read their messages and then block again.
+// REQUIRES: mu held.
 func (w *Worker) admit() *backlog {
 	for _, g := range w.mu.windows {
 		if len(g.full.blocked) > 0 && g.hasRoom() && !w.mu.stopped {

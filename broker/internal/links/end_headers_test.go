@@ -42,7 +42,7 @@ func TestWrappedHeadersLeaveAsTheyArrived(t *testing.T) {
 	}
 }
 
-// The header frames come from other brokers, so no bytes may cause a panic.
+// The header frames come from other brokers, so the code must not panic on any input.
 func FuzzHeaderFrames(f *testing.F) {
 	f.Add([]byte("\xe0\x00\x01c\x01e\x00\x00\x00\x0b\x01bL12345678"))
 	f.Fuzz(func(t *testing.T, properties []byte) {

@@ -37,7 +37,7 @@ const slowPlan = 50 * time.Millisecond
 
 var rigLink = topology.LinkID{Vhost: "/", Kind: topology.ShovelLink, Name: "s"}
 
-// withEngine starts an engine that makes a link of each parameter. The link calls run.
+// withEngine starts an engine that creates one link for each parameter. Each attempt of a link calls run.
 func withEngine(t *testing.T, delay time.Duration, run func(ctx context.Context, a *Attempt, nth int64) error, test func(*engineRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &engineRig{t: t, state: topology.New(), changed: make(chan struct{}, 1)}
@@ -94,7 +94,7 @@ func (r *engineRig) apply(ops []byte) []topology.OpResult {
 	return fx.Results[0].Ops
 }
 
-// reach waits until ctx ends while the broker is cut off.
+// reach counts a call. If the broker is cut off, reach blocks until ctx ends.
 func (r *engineRig) reach(ctx context.Context, count *atomic.Int64) error {
 	if count.Add(1); r.cutOff.Load() {
 		<-ctx.Done()

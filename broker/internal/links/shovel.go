@@ -10,13 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// planShovels returns a link for each parameter of the component shovel.
+// planShovels returns a link for each parameter whose component is "shovel".
 func planShovels(s *topology.State) (specs []Spec) {
 	for _, p := range s.Parameters() {
 		if p.Component != topology.ShovelComponent {
 			continue
 		}
-		// Dial checks the right to name files, since the owner's tags may change.
+		// Parse as for an administrator. Dial checks later whether the owner may use URIs that name
+		// files, since the owner's tags may change.
 		parsed, problem := parseShovel(p.Value, true)
 		specs = append(specs, Spec{
 			ID:    topology.LinkID{Vhost: p.Vhost, Kind: httpapi.LinkShovel, Name: p.Name},
@@ -40,12 +41,13 @@ func (e *shovelEnd) describe() httpapi.LinkEnd {
 // shovelRun is the state that the attempts of a shovel share. One attempt runs at a time.
 type shovelRun struct {
 	*shovel
-	// left is the number of messages after which the shovel deletes itself, or deleteNever, or
-	// deleteQueueLength until the queue is counted.
+	// left is the number of messages after which the shovel deletes itself. It may also be
+	// deleteNever, or deleteQueueLength while the queue's messages have not been counted yet.
 	left int
 }
 
-// run makes one attempt. The count for src-delete-after outlasts a reconnect, but not a restart.
+// run makes one attempt. The count for src-delete-after is kept across a reconnect, but lost on a
+// restart.
 func (s *shovel) run(ctx context.Context, a *Attempt) error {
 	if *a.kept == nil {
 		*a.kept = &shovelRun{shovel: s, left: s.deleteAfter}
@@ -157,8 +159,8 @@ func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
 		p.Check = func() error { return atSource(a.checkRead(p.From, topology.ExchangeKind, *s.from.exchange)) }
 	}
 	if err == nil && s.deleteAfter == deleteQueueLength {
-		// After a reconnect neither number is safe alone. The broker may not have requeued the last attempt's
-		// messages yet, and the last attempt's acks may have been lost.
+		// After a reconnect, either number may be too low: length if the broker has not yet requeued the
+		// last attempt's messages, and s.left if the last attempt's acks were lost.
 		s.left = max(s.left, length)
 	}
 	return err
@@ -173,7 +175,8 @@ func bindTemporaryQueue(e *End, exchange, key string) (string, error) {
 	return q.Name, e.Explain(err)
 }
 
-// rewriter returns the function that addresses each message and applies the keys dest-….
+// rewriter returns the function that sets each message's destination and applies the shovel's
+// dest-* settings.
 func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
 	if s.to.protocol == protocol10 {
 		return nil // See rewriter10.
@@ -190,8 +193,8 @@ func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
 				out.Key = *s.to.key
 			}
 		}
-		// A message from a queue has been promised delivery, so it waits until a queue takes it. Between
-		// two exchanges it is normal that nobody has subscribed to a message.
+		// A message from a queue has been promised delivery, so it waits until a destination queue takes
+		// it. If the source is an exchange, it is normal that nobody has subscribed to a message.
 		out.Mandatory = s.from.exchange == nil
 		for _, overwrite := range s.overwrites {
 			overwrite(&out.Publishing)

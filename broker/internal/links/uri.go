@@ -15,7 +15,8 @@ const (
 	// connection; a shorter wait lets a link get to the next URI of its list sooner.
 	defaultHeartbeat         = 10 * time.Second
 	defaultConnectionTimeout = 10 * time.Second
-	// maxURIs bounds the list of one end, because an attempt may wait for each URI in turn.
+	// maxURIs limits the number of URIs for one end of a link, because an attempt to connect may wait
+	// for each URI in turn.
 	maxURIs = 64
 )
 
@@ -151,7 +152,8 @@ func (e *endpoint) parseQuery() error {
 }
 
 // checkURIs checks a parameter's URI, or list of URIs, as decoded from JSON. Only administrators may
-// name files of the broker. The problem reads as the end of a sentence that begins with the key.
+// use URIs that name files on the broker's machine. The returned problem is worded to follow the name
+// of the JSON key, as in "<key> must be a URI or a list of URIs".
 func checkURIs(value any, isAdministrator bool) (uris []string, problem string) {
 	list, isList := value.([]any)
 	if !isList {

@@ -43,10 +43,10 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// propose submits ops to the topology, and returns the error of the first op. Set creates if the ops
-// create an object, so that the topology's size limit applies. If the leader changes, the ops may be
-// applied although their result is lost. In that case the optional callback derives the result from
-// the topology's state.
+// propose submits ops to the topology, and returns the error of the first op. The argument "creates"
+// must be true if the ops create an object, so that the topology's size limit applies. If the leader
+// changes, the ops may be applied although their result is lost. In that case the optional callback
+// derives the result from the topology's state.
 func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)
@@ -108,9 +108,9 @@ func (s *Source) DeleteUser(ctx context.Context, name string) error {
 	return s.propose(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
 }
 
-// foundUser derives the lost result of an op that adds or changes a user. If the op demotes a user
-// who is still an administrator afterwards, that user was the last administrator and the op was
-// refused.
+// foundUser derives the lost result of an op that adds or changes a user. If the op tried to demote
+// the user, but the user is still an administrator, then the op was refused because that user was
+// the last administrator.
 func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if u := state.User(made.Name); u != nil && u.Manages() && !made.Manages() {

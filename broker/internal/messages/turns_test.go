@@ -15,10 +15,10 @@ func TestOneJobAtATimeMovesOutOfAQueue(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := all.take(t.Context(), 2); err != nil {
-			t.Errorf("another queue got %v, want its turn", err)
+			t.Errorf("a job on another queue got the error %v, want it to get its turn", err)
 		}
 		if _, err := all.take(t.Context(), 1); !errors.Is(err, errUnconfirmed) {
-			t.Errorf("the busy queue got %v, want %v", err, errUnconfirmed)
+			t.Errorf("a second job on the busy queue got the error %v, want %v", err, errUnconfirmed)
 		}
 		time.AfterFunc(time.Second, end)
 		if _, err := all.take(t.Context(), 1); err != nil {

@@ -17,8 +17,9 @@ type SeedConfig struct {
 	KeepGuest, KeepRoot bool
 }
 
-// Seed applies a seed, if the only user is the unchanged guest. The seed changes at least the salt of
-// guest's password, or leaves guest to the definitions, so no later start applies another seed.
+// Seed applies a seed, if the only user is the unchanged guest. The seed either changes guest (at
+// least the salt of its password), or lets the imported definitions set guest. In both cases guest no
+// longer counts as unchanged, so no later start applies another seed.
 // Several brokers of a new cluster may call Seed at the same time, with the same seed.
 // REQUIRES: the local topology is up to date.
 func (m *Store) Seed(ctx context.Context, s SeedConfig) (made bool, err error) {
@@ -64,7 +65,8 @@ func rootIsUsed(t *topology.State) bool {
 		slices.ContainsFunc(t.Policies(), func(p topology.Policy) bool { return p.Vhost == "/" })
 }
 
-// DropLockedGuest deletes a guest that Seed could only lock, if there is another administrator now.
+// DropLockedGuest deletes the user guest if Seed locked it but could not delete it, and there is
+// another administrator now.
 // It logs a warning if the locked guest is the only user.
 func (m *Store) DropLockedGuest(ctx context.Context) (err error) {
 	var locked, alone bool

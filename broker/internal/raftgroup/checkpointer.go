@@ -157,8 +157,9 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 	return k.applied, WithMembers(k.config.Node.Members(), k.state.Snapshot())
 }
 
-// Install makes another broker's checkpoint the group's state. When it returns true, the caller has
-// to write the checkpoint to the log, close written, and call Installed. l is the group's loop.
+// Install makes another broker's checkpoint the group's state. When Install returns true, the caller
+// has to write the checkpoint to the log, close the channel "written", and call Installed. l is the
+// group's loop.
 //
 // Errors: replicate.ErrInstalling if the caller should retry soon; any error from
 // replicate.Node.Install.

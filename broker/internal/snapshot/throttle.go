@@ -17,8 +17,8 @@ const (
 	minThrottleRate = 32 << 20
 	// rateWindow is the time over which the rate of commits is measured.
 	rateWindow = 100 * time.Millisecond
-	// maxBurst is how long unused tokens accumulate. It is longer than a tick, because raft asks for
-	// tokens at each tick.
+	// maxBurst is the longest time for which unused tokens accumulate. It is longer than a tick,
+	// because raft asks for tokens at each tick.
 	maxBurst = 2 * raftgroup.TickInterval
 	// idleTime is the time without commits after which the throttle is lifted. After that long, either no
 	// client is active, or commits are waiting for the throttled mirror itself. Most disk stalls are

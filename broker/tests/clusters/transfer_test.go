@@ -7,7 +7,8 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// Each request reaches a leader that was elected a moment ago, and may not have heard from the target yet.
+// Each request reaches a leader that was elected a moment ago. That leader may not yet have heard from
+// the target of the transfer.
 func TestLeadershipCanBeTransferredAgainAtOnce(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

@@ -194,8 +194,8 @@ func cutMiddle(name string, width int) string {
 	return ui.Cut(name, width-runewidth.StringWidth(end)) + end
 }
 
-// paint returns the terminal output that replaces the previous picture. The output overwrites the
-// screen in one write, which avoids flicker. It has no final newline, which avoids scrolling.
+// paint returns the terminal output that replaces the previous picture. To avoid flicker, the output
+// overwrites the screen in one write. To avoid scrolling, the output has no final newline.
 func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 	var b strings.Builder
 	b.WriteString(toTopLeft)

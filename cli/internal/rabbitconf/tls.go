@@ -38,8 +38,8 @@ func (t *translator) certificatePrefix() string {
 	return amqpTLS // The management plugin falls back on AMQP's options.
 }
 
-// addDefaultHTTPS opens the default port if the management plugin has TLS but no address for it.
-// Otherwise the plugin's default would apply, which is HTTP without TLS.
+// addDefaultHTTPS opens the default HTTPS port if the management plugin has TLS options but no HTTPS
+// address. Without that port the plugin's default would apply, which is HTTP without TLS.
 func (t *translator) addDefaultHTTPS(settings []Setting) {
 	for _, s := range settings {
 		switch {

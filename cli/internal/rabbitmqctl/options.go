@@ -36,7 +36,7 @@ func optionsOf(usage string) map[string]option {
 }
 
 // parseOptions splits a command line into options and arguments. It accepts the general options and
-// those of the given usage text. It reports the first unknown option, and skips the others.
+// those of the given usage text. It skips unknown options, and returns an error for the first of them.
 func parseOptions(args []string, usage string) (options map[string]string, rest []string, err error) {
 	options, known := make(map[string]string), optionsOf(usage+" "+generalOptions)
 	for i := 0; i < len(args); i++ {
@@ -69,7 +69,8 @@ func wordsOf(args []string) []string {
 
 func (x *ctl) has(option string) bool { return x.options[option] != "" }
 
-// number returns the value of an option that is a number from 0, or the given default.
+// number returns the value of an option that must be a non-negative integer. If the option is absent,
+// number returns the given default.
 func (x *ctl) number(option string, otherwise int) (int, error) {
 	text, given := x.options[option]
 	if !given {

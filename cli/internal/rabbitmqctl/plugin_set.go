@@ -48,14 +48,15 @@ func onlyBuiltIn(names []string) []string { return without(names, without(names,
 
 // pluginSet is the state of the plugins: in the file enabled_plugins, and in the broker.
 type pluginSet struct {
-	path     string   // of the file; "" if the broker does not read RabbitMQ's configuration
-	override string   // the place of a variable that lists the plugins instead of the file, or ""
-	enabled  []string // explicitly; without a file, those that work
+	path     string   // path of enabled_plugins; "" if the broker does not read RabbitMQ's configuration
+	override string   // if a variable lists the plugins instead of the file, where it is set; otherwise ""
+	enabled  []string // the explicitly enabled plugins; if no file or variable lists them, the plugins that work
 	online   bool     // a broker answered
 	working  []string // the built-in plugins that work in that broker
 }
 
-// plugins reads the configuration and, except with --offline, asks the broker.
+// plugins returns the state of the plugins. It reads the configuration, and also asks the broker
+// unless --offline is given.
 func (x *ctl) plugins(ctx context.Context) (*pluginSet, error) {
 	if x.has("online") && x.has("offline") {
 		return nil, badArgument("Cannot set both online and offline")

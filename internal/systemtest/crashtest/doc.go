@@ -3,9 +3,9 @@
 // and restarts the broker on the same data directory. The test checks these guarantees:
 //
 //   - every confirmed message is delivered at least once;
-//   - a message whose ack is known to be synced is never delivered again. To learn
-//     that an ack is synced, a client then publishes on the same connection and into
-//     the same group, and waits for the confirm;
+//   - a message whose ack is known to be synced is never delivered again. To learn that an ack
+//     is synced, a client follows the ack with a publish on the same connection and into the
+//     same group, and waits for the confirm;
 //   - each consumer receives each publisher's messages in order.
 //
 // The package has only tests: `go test ./internal/systemtest/crashtest -rounds 100`.
