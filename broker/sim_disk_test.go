@@ -33,8 +33,8 @@ type simLog struct {
 	state   *replicate.HardState
 	// checkpoint is the state machine's state at the floor, the position just before the first entry.
 	checkpoint []byte
-	// bodies holds the entries at or below the floor. The second map holds the entries of an incoming
-	// checkpoint until that checkpoint is installed.
+	// The map "bodies" holds the entries at or below the floor. The map "refilled" holds the entries
+	// of an incoming checkpoint until that checkpoint is installed.
 	bodies, refilled map[uint64]replicate.Entry
 	// released holds the indexes of the entries that no message needs. A restart clears this set.
 	released map[uint64]bool

@@ -27,8 +27,8 @@ type LocalState struct {
 	Leader string
 	// Last is the position of raft's last entry, durable or not. Voters compare this position.
 	Last entry.Position
-	// Fence is a term: this member durably refuses all leaders of lower terms, as the action Fence
-	// requested. A refused leader cannot append anything after the position LocalState.Last.
+	// Fence is a raft term. This member durably refuses all leaders of lower terms, because a Fence
+	// action told it to. A refused leader cannot append anything after the position LocalState.Last.
 	Fence uint64
 	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
@@ -71,12 +71,12 @@ type voter struct {
 	leaderAliveAt time.Time
 
 	// These fields are maintained only on the leader. activeAt is when the voter was last active.
-	// caughtUpSince is the time since which the voter has been alive and has lagged by no more entries
-	// than the constant caughtUp, or zero. transferredAt is when the voter was last given leadership.
+	// caughtUpSince is when the voter began to be both alive and caught up, or zero. Caught up means
+	// at most caughtUp entries behind. transferredAt is when the voter was last given leadership.
 	match                                  uint64
 	activeAt, caughtUpSince, transferredAt time.Time
-	// missedSince is the time since which other brokers can't reach this living voter, or zero.
-	// missedAt is the last time at which that condition had lasted for at least missedTime.
+	// missedSince is when this voter, though alive, became unreachable for other brokers, or zero.
+	// missedAt is the latest time at which the voter had been unreachable for at least missedTime.
 	missedSince, missedAt time.Time
 
 	// losses counts how often the voter was lost while leading. lostAt is the time of the last loss.
@@ -119,9 +119,9 @@ type Elector struct {
 	// a Stopping message.
 	stopping       bool
 	stoppingSentAt time.Time
-	// pendingPromotion is a promotion (a change of leader) that this broker observed. The Elector holds
-	// it back until the time pendingUntil, in case the new leader's own report of it arrives.
-	// earlyPromotion is such a report that arrived before the new leader's first beat.
+	// pendingPromotion is a promotion (a change of leader) that this broker observed. The Elector does
+	// not publish it before the time pendingUntil, because the new leader may still report the promotion
+	// itself. earlyPromotion holds a new leader's report that arrived before that leader's first beat.
 	pendingPromotion *Promotion
 	pendingUntil     time.Time
 	earlyPromotion   *Promotion

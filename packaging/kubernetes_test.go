@@ -90,7 +90,7 @@ func TestManifestReferencesResolve(t *testing.T) {
 		}
 		// Brokers must be able to find pods that are not ready. Clients must not find such pods.
 		if own := s.Name == spec.ServiceName; own != (s.Spec.ClusterIP == core.ClusterIPNone) || own != s.Spec.PublishNotReadyAddresses {
-			t.Errorf("service %s: provides pod DNS names = %v, cluster IP = %q, publishes unready pods = %v; want the service that provides pod DNS names, and no other, to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
+			t.Errorf("service %s: provides pod DNS names = %v, cluster IP = %q, publishes unready pods = %v; a service must be headless and publish unready pods if, and only if, it provides pod DNS names", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
 	// The pods must start in parallel, because the first broker is not ready until a second broker runs.

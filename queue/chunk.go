@@ -2,7 +2,7 @@ package queue
 
 import "math"
 
-// Chunks come in size classes, numbered from 0. A chunk has room for minChunk << class keys.
+// Chunks come in size classes, numbered from 0. A chunk of class n has room for (minChunk << n) keys.
 const (
 	minChunk     = 8
 	maxChunk     = 256
@@ -137,7 +137,7 @@ func (p *pool[V]) get(class int, base, epoch uint64) *chunk[V] {
 	}
 }
 
-// put takes a chunk back. REQUIRES: no table and no snapshot has it.
+// put returns a chunk to the pool. REQUIRES: no table or snapshot still uses the chunk.
 func (p *pool[V]) put(c *chunk[V]) {
 	class := classOf(cap(c.keys))
 	if len(p.spare[class]) < poolDepth {

@@ -16,8 +16,8 @@ const (
 	RejectPublishDLX                 // new messages are refused, and dead-lettered
 )
 
-// droppedCount is the delivery count that marks a message as dropped: no leader may deliver it. The op
-// Drop sets this count, and so does an enqueue to a full queue with RejectPublishDLX.
+// droppedCount is the delivery count that marks a message as dropped: no leader may deliver it.
+// A Drop op sets this count, and so does an enqueue to a full queue with RejectPublishDLX.
 const droppedCount = maxDeliveries
 
 // limited reports whether the length of the queue is limited.
@@ -172,9 +172,10 @@ func (m *Machine) enqueuedBodySize(op *Op) uint32 {
 	return bodySize(m.batch.payload[op.Offset : op.Offset+op.Size])
 }
 
-// AppendReportUnacked appends the change in a queue's unacked messages and body bytes since the
-// leader's last report. It also appends the capacity: how many more messages the consumers could
-// receive. Queues that refuse publishes need these numbers to count their ready messages.
+// AppendReportUnacked appends an op that reports how a queue's unacked messages and body bytes have
+// changed since the leader's last report. The op also holds the capacity: how many more messages
+// the consumers could receive. Queues that refuse publishes need these numbers to count their ready
+// messages.
 func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)

@@ -41,8 +41,8 @@ func (n *Node) RetainFrom() uint64 {
 // sizeStep is the distance in bytes between two samples of a log's size.
 const sizeStep = 64 << 10
 
-// sizes estimates how many bytes of a log follow an index, to the precision of sizeStep
-// or one entry, whichever is larger. Entries written before the Node started count as 0 bytes.
+// sizes is an estimator of how many bytes of a log come after a given index. Its precision is
+// sizeStep or one entry, whichever is larger. Entries written before the Node started count as 0 bytes.
 type sizes struct {
 	samples []sizeSample // sorted by index, and so also by total
 	total   uint64

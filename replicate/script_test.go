@@ -28,8 +28,8 @@ import (
 //	forget|paused|need-snapshot|retain-from id=1
 //	read-index id=1 n=5           asks whether the member leads; the command read-confirmed
 //	                              prints the result
-//	fence|raise-term id=1 term=5  the command fence also prints the durable fence: the member
-//	                              refuses lower terms
+//	fence|raise-term id=1 term=5  the command "fence" also prints the durable fence, which is
+//	                              the term below which the member refuses leaders
 //	disable-elections id=1 [off]
 //	transfer|unreachable|send-commits id=1 to=2
 //	send-delayed|expect-quorum id=1

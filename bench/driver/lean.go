@@ -17,8 +17,8 @@ import (
 
 // Lean is a Driver that sends the same AMQP methods as AMQP091, with a fraction of the CPU time. It
 // uses our own codec and reuses its buffers. It batches publishes until the window is full, and
-// batches acks until the socket has no further delivery. Saving CPU time matters on a small machine,
-// where the load generator competes for the cores with the broker that it measures.
+// batches acks until no more deliveries are waiting on the socket. Saving CPU time matters on a small
+// machine, where the load generator competes for the cores with the broker that it measures.
 type Lean struct{}
 
 const (

@@ -247,7 +247,7 @@ func (c *nullConn) content(frame amqp.Frame) error {
 	}
 	c.missing -= size
 	if c.missing == 0 && len(c.body) == 0 {
-		c.hand(frame.Payload) // a single frame needs no copy
+		c.hand(frame.Payload) // a body that fits in one frame need not be copied
 		return nil
 	}
 	c.body = append(c.body, frame.Payload...)

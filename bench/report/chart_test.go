@@ -47,7 +47,7 @@ func TestThousandsSeparator(t *testing.T) {
 	}
 }
 
-// A build's name may be as long as the output of `git describe`.
+// A build's name can be long, for example when it is the output of `git describe`.
 func TestBarsLeaveRoomForTheLongestLabel(t *testing.T) {
 	for name, least := range map[string]float64{"old": barLabel, "v0.1.0-12-g0123456789ab-dirty": 200} {
 		b := barChart(Comparison{Reports: [][]Report{build("mirrormq", 1, 1, 1000), build(name, 1, 1, 500)}}, Figures[0])

@@ -3,8 +3,8 @@ package topology
 import "github.com/mirrormq/mirrormq/internal/entry"
 
 // Survive turns s into the state of a new cluster with the given members. A broker uses it to
-// continue after the other brokers are lost. It deletes all in-memory queues. It also stops
-// all links, because the other brokers may only be cut off, and may still run them.
+// continue after the other brokers are lost. Survive deletes all in-memory queues. It also stops
+// all links, because the other brokers may merely be unreachable and still be running those links.
 // REQUIRES: no concurrent use of s.
 func (s *State) Survive(members *Members) {
 	fx := new(Effects)

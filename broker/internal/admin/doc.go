@@ -20,7 +20,7 @@
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
 //	amqp_client.go  requests that run over AMQP, as the requesting user
 //	view_*.go   add rates and derived fields to objects
-//	forward.go  asks other brokers about their clients, and a queue's leader about the messages
+//	forward.go  asks other brokers about their clients; forwards requests to a queue's leader
 //	limiter.go  limits concurrent requests and unread responses
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorts lists by a field, and limits responses to the requested fields

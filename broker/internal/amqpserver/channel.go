@@ -83,7 +83,7 @@ func newChannel(c *connection, number uint16) *channel {
 
 func (ch *channel) isOpen() bool { return ch.state.Load() == channelOpen }
 
-// boundContext makes a context that ends when a method has waited for too long.
+// boundContext is a function that derives a context which ends when an AMQP method has waited too long.
 type boundContext = func(context.Context) (context.Context, context.CancelFunc)
 
 // begin gives ownership of the channel to the handler of an AMQP method that has to wait. The

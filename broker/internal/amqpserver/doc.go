@@ -99,21 +99,22 @@
 //	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
 //	                         connections together have 16 MiB or 1024 submissions in flight to one
 //	                         group (each connection may always have one submission in flight)
-//	groupBuffer.deadLetter   while too many of its rejected messages are not dead-lettered yet
+//	groupBuffer.deadLetter   while too many of the client's rejected messages await dead-lettering
 //	outbox.awaitReadable     while the client has more than 4 MiB of unread confirms, returns and
 //	                         replies, or while an alarm blocks publishers
 //	connection.awaitContents until there is room for a large message that has begun to arrive
 //	                         (held.go)
 //
-// When consumer.maxUnwritten deliveries wait for the socket, the group stops delivering. The writer
-// waits for memory before it reads a large body (writer_large.go). A connection that is being closed
-// never waits.
+// The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
+// written to the socket. The writer waits for memory before it reads a large body (writer_large.go).
+// A connection that is being closed never waits.
 //
 // The socket is not read while the reader waits, so a timer checks whether the client has closed the
 // socket (stalls.go). Heartbeats are still monitored (heartbeat.isAlive). Once a client has
 // disconnected, its resources are released and it no longer counts toward any limit
 // (connection.leave).
 //
-// Only a limited number of connections run at a time. A slot is a turn to use a CPU (package slots).
-// The reader and the writer release their slots whenever they wait.
+// Only a limited number of connections run at a time. To run, a reader or writer needs a slot, which
+// is a turn to use a CPU (package slots). The reader and the writer release their slots whenever they
+// wait.
 package amqpserver

@@ -11,18 +11,20 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// appendProducer appends the producer and sequence of the next publish to t, if the producer is
-// idempotent.
+// appendProducer appends an op with the producer's name and sequence number for the next publish to
+// target t. It appends nothing unless the producer is idempotent.
 //
-// A group keeps one record of a producer for all its queues. Suppose that one group stored a publish
-// and another did not. If the second group's queue is then relocated to the first group, the retry
-// must not count as a duplicate there. So a publish to several queues uses a new name after each
-// arrival of one of them, and the queues that have the message may get it twice. A name for each set
-// of queues would also work, but a topic exchange could then need a producer for each message.
+// A group keeps one record per producer name, shared by all the group's queues. Suppose that one group
+// stored a publish and another did not. If the second group's queue is then relocated to the first
+// group (an "arrival"), the retry must not count as a duplicate there. So a publish to several queues
+// uses a new producer name after each arrival of one of those queues. As a result, the queues that
+// already have the message may get it twice. A separate name for each set of queues would also work,
+// but a topic exchange could then need a new producer for each message.
 //
-// Until a queue arrives, a client keeps its plain name, so that its retry is recognized after an
-// upgrade or a new binding. A link does not: its retry may come days later, when the other queues are
-// unbound and the publish has the plain name again.
+// Before the first arrival, a client keeps its plain producer name, so that its retry is recognized
+// after an upgrade or a new binding. A link never uses its plain name for a publish to several queues.
+// A link's retry may come days later, when the other queues have been unbound. That retry goes to a
+// single queue, so it has the plain name, and it must not count as a duplicate.
 func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions, r *route, t *target) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -38,8 +40,9 @@ func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions, r *
 	return o.AppendProducerSequence(ops, c.vhost, user)
 }
 
-// appendArrivalName appends a producer's name with an arrival as its suffix. The zero byte keeps the
-// result apart from the names that clients choose. A name that leaves no room is replaced by its hash.
+// appendArrivalName appends a producer's name with an arrival (see topology.Queue.Arrival) as its
+// suffix. A zero byte before the suffix keeps the result distinct from the names that clients choose.
+// A name that is too long to take the suffix is replaced by its hash.
 func appendArrivalName(dst, producer []byte, arrival uint64) []byte {
 	const maxSuffix = 1 + 16
 	if len(producer) > queueargs.MaxProducer-maxSuffix {

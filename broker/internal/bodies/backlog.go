@@ -18,7 +18,7 @@ import (
 // Backlog iterates over a group's messages at one committed index, for a backup. It is not safe for
 // concurrent use.
 type Backlog interface {
-	// Messages returns the number of messages, and Bytes the size of their contents.
+	// Messages returns the number of messages. Bytes returns the total size of their contents.
 	Messages() uint64
 	Bytes() uint64
 	// Next returns the next messages in package backup's encoding, or io.EOF at the end. The bytes

@@ -41,11 +41,11 @@ func hasLeft(b *topology.Member, address string) bool {
 	return address != b.Backbone && slices.Contains(b.Announced, address)
 }
 
-// addressOf returns a broker's backbone address. An address that the operator gave overrides the
-// address that the broker announced. There are two exceptions: the broker has moved away from the
-// operator's address, or that address belongs to a removed founder with the same name.
+// addressOf returns the backbone address of broker b. An address that the operator gave overrides
+// the address that b announced. The operator's address is ignored in two cases: if b has moved away
+// from it, or if it belongs to a removed founder that had the same name as b.
 //
-// The first exception does not apply if this broker has itself returned to a former address. The
+// The first case does not apply if the local broker has itself returned to a former address. The
 // other brokers may then have returned to their former addresses too. They can't announce their
 // return while the brokers can't reach each other.
 func (c *Cluster) addressOf(b *topology.Member) string {

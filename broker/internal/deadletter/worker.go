@@ -82,8 +82,9 @@ func New(c Config) *Worker {
 }
 
 // TopologyReady signals that the local topology has caught up since this broker started. The worker
-// is idle until then. A restarted broker may become a leader at once. Without this wait, the broker
-// would drop dead letters for queues that it doesn't know yet. Call TopologyReady only once.
+// is idle until then, because a restarted broker may become a leader at once. A worker that started
+// earlier would drop dead letters for queues that the broker doesn't know yet. Call TopologyReady
+// only once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
 
 // IsTopologyReady reports whether TopologyReady was called. Any goroutine may call it.
@@ -216,8 +217,8 @@ func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
 	if j.record != nil || fresh {
 		return nil
 	}
-	// If the group still has the queue, either the local topology is behind, or the queue is being
-	// deleted and its group is waiting for this job to finish.
+	// The local topology lacks the queue. If the group still has it, there are two possible causes:
+	// the topology is behind, or the queue is being deleted and the group is waiting for this job.
 	if j.Source.HasQueue(ctx, j.Queue) {
 		return &w.mu.staleTopology
 	}

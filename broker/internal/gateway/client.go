@@ -37,8 +37,8 @@ type Config struct {
 	Now func() time.Time
 	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
 	Pause *pause.Detector
-	// RequestTick requests an early call of Client.Tick. This is needed because such calls become rare
-	// once one of them has reported that the Client is idle. RequestTick must not block. It may be nil
+	// RequestTick requests an early call of Client.Tick. It is needed because Tick is called only
+	// rarely after it has reported that the Client is idle. RequestTick must not block. It may be nil
 	// if Client.Tick is called often anyway.
 	RequestTick func()
 	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// catalog holds the upstreams and the sets of one vhost.
+// catalog holds the federation upstreams and upstream sets of one vhost.
 type catalog struct {
 	state           *topology.State
 	vhost           string
@@ -57,7 +57,7 @@ func (c *catalog) chosenBy(policy *topology.Applied) []upstream {
 func (c *catalog) matching(match func(name string) bool) (list []upstream) {
 	for _, p := range c.upstreams {
 		if match(p.Name) {
-			list = append(list, parseUpstream(p, nil, true)) // Dial checks the right to name files.
+			list = append(list, parseUpstream(p, nil, true)) // Dial checks whether the owner may use the broker's TLS files.
 		}
 	}
 	return list
@@ -91,8 +91,9 @@ func (c *catalog) set(name string) (list []upstream) {
 	return list
 }
 
-// chooseOwner sets the owner of an upstream whose keys a set overrides. Two users then decide what the
-// link reads, and neither may gain the other's rights. An administrator has none to gain.
+// chooseOwner sets the owner of an upstream when an upstream set overrides some of its keys. The
+// upstream's owner and the set's owner then both decide what the link reads, and neither may gain the
+// other's rights. An administrator cannot gain any rights in this way.
 func (c *catalog) chooseOwner(u *upstream, set topology.Parameter) {
 	switch {
 	case set.Owner == "" || set.Owner == u.owner || hasAdministratorTag(c.state, u.owner):

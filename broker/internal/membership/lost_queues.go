@@ -28,7 +28,7 @@ const (
 // a broker that was briefly cut off keeps its queues.
 //
 // Only the topology's leader deletes the queues, because any other broker may merely have lost its own
-// link to the unreachable broker. Nothing is deleted while some broker still reaches that broker.
+// link to the unreachable broker. Nothing is deleted while any broker can still reach the queues' broker.
 // Nothing is deleted without a majority either: the deletion would commit only after the missing
 // brokers had returned, and those brokers would still have their queues.
 func (m *Member) DeleteMemoryQueues(name string) {

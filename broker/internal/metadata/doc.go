@@ -32,8 +32,8 @@
 // repairs the effects of a crash between the two steps. It runs when a standalone broker starts,
 // and once a minute on each group's leader.
 //
-// If a broker can't unregister a queue because the topology has no majority, it retries later,
-// provided that the queue is still absent from the queue's group: see the type "removals".
+// If a broker can't unregister a queue because the topology has no majority, the broker retries
+// later. Each retry first checks that the queue is still absent from its group: see the type "removals".
 //
 // A queue that is deleted along with its vhost, connection or broker is unregistered first. Every
 // broker then deletes the queue from the groups that the broker leads.

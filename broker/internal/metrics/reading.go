@@ -104,7 +104,7 @@ var (
 		labels: []string{"vhost", "exchange", "type"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name == "" },
 		values: func(x *exchange) []string { return append(exchanges.values(x), x.Type) },
 	}
-	// vhosts finds the vhosts by listing the default exchanges, because each vhost has exactly one.
+	// vhosts has one entry per vhost: its default exchange. Each vhost has exactly one of those.
 	vhosts = objects[exchange]{
 		labels: []string{"vhost"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name != "" },
 		values: func(x *exchange) []string { return []string{label(x.Vhost)} },

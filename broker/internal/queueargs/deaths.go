@@ -2,8 +2,8 @@ package queueargs
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// republished is the name of a field in an x-death entry. The field holds the value that the
-// entry's "count" field had when a client published the message.
+// republished is the name of a field in an x-death entry. When a client publishes the message,
+// the entry's "count" is copied into this field.
 const republished = "count-at-publish"
 
 // MarkDeaths marks the x-death entries in a client's publish as inherited: the client copied them

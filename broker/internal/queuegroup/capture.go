@@ -15,8 +15,9 @@ import (
 var ErrCapturing = errors.New("broker: another backup is under way")
 
 // holds is the set of log entries that are kept for a capture (see Capture), even after their
-// messages are consumed. So a capture is a consistent snapshot, and needs no more space than the
-// entries that were live when it began. Entries are released as the capture's reader advances.
+// messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
+// needs no more space than the entries that were live when it began. Entries are released as the
+// capture's reader advances.
 type holds struct {
 	mu sync.Mutex
 	// owner is the open capture, or nil if there is none.

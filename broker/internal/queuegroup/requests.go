@@ -76,8 +76,8 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
-		// Another consumer may have had exclusive use of the queue before the queue was relocated, and may
-		// be about to attach to this group.
+		// The queue is being relocated to this group. Another consumer may have had exclusive use of the
+		// queue before the relocation, and that consumer may be about to attach here.
 		g.onArrival[m.Consumer.Queue] = append(g.onArrival[m.Consumer.Queue], func() {
 			if s.isOpen(m.Consumer.Channel) {
 				g.tryAttach(s, m, reply)
@@ -203,8 +203,9 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 	take(false)
 }
 
-// purge removes the ready messages of a queue. It does nothing if the gateway has resumed after a
-// broken link since the request. In that case the gateway asks again if its client still waits.
+// purge removes the ready messages of a queue. It does nothing if, after the request arrived, the
+// gateway's link broke and the gateway resumed its session. In that case the gateway repeats the
+// request if its client is still waiting.
 func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
 	if g.dispatcher == nil || !from.Served() {
 		return

@@ -177,8 +177,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 }
 
 // Installed is called when the log has stored the checkpoint from Restore. Only then do the
-// checkpoint's entries count as applied. Before that, the log may hold an uncommitted entry at the
-// same index as one of those entries, and a reader would mistake it for the committed entry.
+// checkpoint's entries count as applied. Until the checkpoint is stored, the log may still hold an
+// uncommitted entry at the index of a checkpoint's entry, and a reader would mistake the uncommitted
+// entry for the committed one.
 func (g *Group) Installed() {
 	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
 	g.applied.set(g.state.Applied())

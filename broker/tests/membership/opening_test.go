@@ -77,7 +77,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 		if r.says == "" {
 			c.Post("b1", "open", r.o, 200)
 		} else if reason := c.Post("b1", "open", r.o, 409); !strings.Contains(reason, r.says) {
-			t.Errorf("opening with %+v is refused with %q, want %q", r.o, reason, r.says)
+			t.Errorf("the open request %+v was refused with the reason %q, want the reason to contain %q", r.o, reason, r.says)
 		}
 	}
 	if m := c.Status("b1"); m.Copies != 1 || len(m.Groups) != 3 || m.Brokers[0].Address != at {

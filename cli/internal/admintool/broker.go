@@ -19,8 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// broker is the HTTP API that the options name. Package api is not used, because it offers none of
-// rabbitmqadmin's TLS options.
+// broker is a client for the HTTP API at the address given in the options. It does not use package
+// api, because that package offers none of rabbitmqadmin's TLS options.
 type broker struct {
 	options
 	scheme, address string
@@ -37,7 +37,7 @@ func newBroker(o options) (*broker, error) {
 	}
 	transport := &http.Transport{}
 	b := &broker{o, "http", net.JoinHostPort(o["hostname"], o["port"]), &http.Client{Transport: transport, Timeout: time.Duration(seconds) * time.Second}}
-	// A followed redirect would turn a POST into a GET, and report success.
+	// Don't follow redirects: the client would turn a POST into a GET, and then report success.
 	b.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if o.on("ssl") {
 		b.scheme = "https"
@@ -69,7 +69,7 @@ func tlsConfig(o options) (c *tls.Config, err error) {
 	case o.on("ssl_insecure"):
 		c.InsecureSkipVerify = true
 	case o.on("ssl_disable_hostname_verification"):
-		c.InsecureSkipVerify = true // Go can't skip only the name, so the callback verifies the chain.
+		c.InsecureSkipVerify = true // Go can't skip just the host name check, so the callback verifies the chain.
 		c.VerifyConnection = func(state tls.ConnectionState) error {
 			verify := x509.VerifyOptions{Roots: c.RootCAs, Intermediates: x509.NewCertPool()}
 			for _, intermediate := range state.PeerCertificates[1:] {

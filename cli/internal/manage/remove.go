@@ -24,8 +24,8 @@ used. To come back, it must join with an empty data directory. Interrupting the
 command does not stop the removal.
 
 --api must name another broker. An unreachable broker can be removed too, unless
-queues would be lost with it; the error then lists them. Exclusive and other
-in-memory queues are lost with their broker.
+queues would be lost with it; the error then lists those queues. Exclusive and
+other in-memory queues are lost with their broker.
 
 Examples:
    mirrormq remove b3

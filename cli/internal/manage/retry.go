@@ -31,8 +31,8 @@ queue.
 
 The cluster runs the move, and the command waits for the result. Ctrl-C stops the
 move. If the terminal is closed or a broker is lost, the move goes on. Each message
-arrives exactly once. While a broker of the cluster runs an older release, the move
-ends with the command: run the command again within a day.
+arrives exactly once. As long as any broker runs an older release, the move stops
+when the command exits. To finish such a move, run the command again within a day.
 
 The user needs permission to read from QUEUE and to write to the default exchange.
 Without --to, the user must also be allowed to publish to each message's exchange
@@ -84,7 +84,7 @@ func retry(c *cli.Context) error {
 	}
 	move, err := startMove(c, args[0])
 	switch {
-	case exit.IsNotFound(err) && !c.Bool("detach"): // The cluster runs no moves, or the batches report what is missing.
+	case exit.IsNotFound(err) && !c.Bool("detach"): // Either the cluster can't run moves, or an object is missing and the batch request will name it.
 		return retryInBatches(c, args[0])
 	case err != nil && c.Bool("detach"):
 		return needsMoves(err)
@@ -113,7 +113,8 @@ func checkRetryFlags(c *cli.Context) error {
 	return nil
 }
 
-// retryInBatches moves the messages with one request for each batch, for a cluster that runs no moves.
+// retryInBatches moves the messages with one request for each batch. It is the fallback for a cluster
+// that can't run moves itself.
 func retryInBatches(c *cli.Context, queue string) error {
 	path := "queues/" + url.PathEscape(c.String("vhost")) + "/" + url.PathEscape(queue) + "/messages/"
 	if c.String("to") == "" {

@@ -80,7 +80,7 @@ func itemOf(fields object) gjson.Result { return gjson.Parse(encode(fields)) }
 
 // derive sets a field of each item to a text that the callback computes from the item.
 func derive(items []gjson.Result, field string, text func(item gjson.Result) string) {
-	for i, item := range items { // If a name occurs twice, gjson finds the first.
+	for i, item := range items { // Prepending overrides an existing field, because gjson uses the first match.
 		items[i] = gjson.Parse("{" + encode(field) + ":" + encode(text(item)) + "," + strings.TrimPrefix(item.Raw, "{"))
 	}
 }

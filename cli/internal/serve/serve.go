@@ -128,7 +128,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			running = false
 		}
 	}
-	if !errors.Is(failed, broker.ErrNewcomer) { // A new member restarts within this process. If told STOPPING, systemd would expect the process to exit.
+	if !errors.Is(failed, broker.ErrNewcomer) { // A new member restarts within this process, so don't send STOPPING: systemd would expect the process to exit.
 		systemd.stopping(c.Duration("stop-timeout"))
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))

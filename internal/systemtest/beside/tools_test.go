@@ -9,9 +9,10 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// tools lists the requests of monitoring and scaling tools, and the response fields that they read.
-// A field is a gjson path and a type: n for number, s for string, b for boolean, l for list, o for
-// object. Fields that an idle RabbitMQ omits are left out, since the tools default them to 0.
+// tools lists the requests that monitoring and scaling tools send, and the response fields that each
+// tool reads. A field is written as a gjson path and a type: n for number, s for string, b for
+// boolean, l for list, o for object. Fields that an idle RabbitMQ omits are not listed, because the
+// tools treat those fields as 0 when they are missing.
 var tools = []struct{ name, path, fields string }{
 	{"KEDA, by length", "queues/%2f/orders", "name:s messages:n messages_ready:n messages_unacknowledged:n message_stats.publish_details.rate:n"},
 	{"KEDA, by name", "queues?page=1&use_regex=true&pagination=false&name=%5Eord&page_size=100", "items.0.name:s items.0.messages:n items.0.messages_ready:n"},

@@ -19,7 +19,8 @@ const (
 	speedRounds   = 3
 	speedBodySize = 1 << 10
 	speedPrefetch = 1000 // the default of both brokers' shovels
-	// A shovel must reach these multiples of a Go program's rate and of the rate of RabbitMQ's shovel.
+	// MirrorMQ's shovel must reach at least leastOfProgram times the rate of a Go program, and at
+	// least leastOfRabbitMQ times the rate of RabbitMQ's shovel.
 	leastOfProgram, leastOfRabbitMQ = 0.6, 2.0
 )
 
@@ -28,7 +29,7 @@ type contender struct {
 	name     string
 	from, to *site
 	messages int // in each round; enough for a few seconds
-	// start begins to pass messages. The result waits until the contender has ended.
+	// start begins to pass messages. The returned function waits until the contender has ended.
 	start func(*contender) (wait func())
 	rates []float64
 }
@@ -70,7 +71,7 @@ func TestMeasureShovels(t *testing.T) {
 		if ratio < least {
 			report = t.Errorf
 		}
-		report("%s passes %.2f times as many as %s; want at least %.1f", contenders[0].name, ratio, contenders[i+1].name, least)
+		report("%s passes %.2f times as many messages per second as %s; want a ratio of at least %.1f", contenders[0].name, ratio, contenders[i+1].name, least)
 	}
 }
 
@@ -139,7 +140,8 @@ func startProgram(c *contender) (wait func()) {
 	return func() { must(t, errors.Join(<-result, source.Close(), destination.Close())) }
 }
 
-// ackConfirmed relies on both channels being new: so a message has the same tag on both.
+// ackConfirmed acks messages at the source once the destination has confirmed them. Both channels
+// must be new, so that a message has the same tag on both.
 func ackConfirmed(in *amqp091.Channel, confirms <-chan amqp091.Confirmation, returns <-chan amqp091.Return, count int) error {
 	for confirm := range confirms {
 		if !confirm.Ack || len(returns) > 0 {

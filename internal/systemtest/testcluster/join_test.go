@@ -29,9 +29,9 @@ const (
 	lookPause = 100 * time.Millisecond
 )
 
-var joins = flag.Int("joins", 0, "how often two brokers join a cluster of three; 0 skips the test")
+var joins = flag.Int("joins", 0, "number of rounds in which two brokers join a cluster of three; 0 skips the test")
 
-// joinArguments place each queue in the group with the fewest queues.
+// joinArguments are queue arguments that put each new queue in the group with the fewest queues.
 var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
 
 // Two brokers join a cluster of three under load. Each gets its share of the queue groups and
