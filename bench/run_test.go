@@ -59,7 +59,7 @@ func TestAnOpenLoopCountsLatencyFromWhenMessagesWereDue(t *testing.T) {
 	s.Publishers, s.Consumers, s.Rate = 1, 1, 1000
 	result := playInMemory(t, &memoryBroker{misbehave: stall}, s)
 	if p75 := result.Confirm.Curve[slices.Index(report.Percentiles, 75)]; p75 > time.Millisecond {
-		t.Errorf("p75 is %s, want at most 1ms: messages after the stall were held up", p75)
+		t.Errorf("p75 is %s, want at most 1ms; the stall must not delay the messages that were due after it", p75)
 	}
 	if p95 := result.Confirm.Curve[slices.Index(report.Percentiles, 95)]; p95 < 40*time.Millisecond {
 		t.Errorf("p95 is %s, want at least 40ms for the messages that were due during the stall", p95)

@@ -96,7 +96,8 @@ func TestReconnectRepeatsDeclarations(t *testing.T) {
 			t.Errorf("BROKEN PROMISE: received message %s, want %d", body, i)
 		}
 		cutter.cut()
-		// Wait for the reconnect: a message sent earlier would be deleted with the old queue.
+		// Wait for the reconnect. A message sent earlier would be deleted along with the exclusive queue
+		// of the old connection.
 		for s := range states {
 			if s.Role == client.Consuming && s.State == client.Connected {
 				break
@@ -125,7 +126,7 @@ func TestClientFailsOverToAnotherBroker(t *testing.T) {
 	if err := p.Publish(deadline(t), client.Message{}); err != nil {
 		t.Fatal(err)
 	}
-	// Both connections are lost and reconnect.
+	// The client loses its publishing and consuming connections, and reopens both to broker b.
 	connected := map[client.Role]bool{}
 	for s := range states {
 		if s.State == client.Connected && strings.Contains(b.url(), s.Broker) {

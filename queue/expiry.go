@@ -45,7 +45,7 @@ func (q *queueState) expires() bool {
 // setExpiry records the expiry time of a newly enqueued message.
 //
 // If the queue's TTL applies, nothing is stored per message. Instead, all messages of a log entry
-// share that entry's timestamp, which is freed with the last of them.
+// share that entry's timestamp. The timestamp is freed when the entry's last message is removed.
 func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {

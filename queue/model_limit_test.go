@@ -82,8 +82,8 @@ func (w *model) full(o modelOp) bool {
 	return false
 }
 
-// overflow applies an enqueue that some of its target queues refuse. The other queues get the message,
-// unless the enqueue has a producer's sequence.
+// overflow applies an enqueue that some of its target queues refuse. The other queues get the message
+// only if the enqueue carries no producer sequence number.
 func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Effects) {
 	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
 	if _, known := w.sessions[r.Session]; known {
@@ -106,7 +106,7 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 	}
 }
 
-// repeatResult repeats an op's refusal for a duplicate submission.
+// repeatResult handles an op of a duplicate submission. If the op was refused, it is refused again.
 func (w *model) repeatResult(ordinal int, o modelOp, r *Result) {
 	switch {
 	case !o.enqueues():

@@ -22,7 +22,7 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
-// Configured returns the result of applying a Configure op with the given settings to s.
+// Configured returns what s becomes when a Configure op that carries the given settings is applied.
 func (s Settings) Configured(next Settings) Settings {
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	return next

@@ -91,7 +91,7 @@ type Node struct {
 	// The fence is a term: this member refuses leaders of lower terms. fenceWrite is the number of the
 	// write that makes the fence durable. fenceDurable is the highest fence that is known to be durable.
 	fence, fenceWrite, fenceDurable uint64
-	// noElectionTimeout stops ticks from starting elections.
+	// If noElectionTimeout is set, a tick never starts an election.
 	noElectionTimeout bool
 	// memberChanges counts the membership changes. membersChangedAt is the index at which the log ended
 	// when the latest change was proposed or applied.

@@ -39,8 +39,8 @@ type History struct {
 	Results map[string]map[string]map[string]Result `json:"results"`
 }
 
-// Result is the median of a figure for one broker. For every broker except the first, it also holds
-// the first broker's figure divided by this broker's.
+// Result holds the median of a figure for one broker. For every broker except the first, Result also
+// holds a ratio: the first broker's figure divided by this broker's figure.
 type Result struct {
 	Value float64    `json:"value"`
 	Ratio float64    `json:"ratio,omitempty"`

@@ -41,7 +41,7 @@ type peerPath struct {
 	heard  time.Time             // time of the last direct hello
 	mutual time.Time             // time of the last mutual hello: a direct hello in which the peer reports that it hears this broker directly
 	since  time.Time             // start of the current unbroken series of mutual hellos
-	by     [maxBrokers]time.Time // for each broker number, the time of the last hello that this relay forwarded
+	by     [maxBrokers]time.Time // for each broker number, the time of the last hello relayed by that broker
 	others time.Time             // time of the first relayed hello since the last mutual hello, or zero
 	paused time.Time             // the end of this process's last pause
 	via    uint8                 // the current relay, or noDetour
@@ -71,8 +71,8 @@ func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	}
 }
 
-// pause discounts the time for which this process was paused. A pause must neither make a working
-// route look cut, nor make a cut route look healthy.
+// pause adjusts the recorded times after this process was paused, so that the paused time does not
+// count. A pause must neither make a working route look cut, nor make a cut route look healthy.
 func (w *peerPath) pause(now time.Time, late time.Duration) {
 	if late == 0 {
 		return

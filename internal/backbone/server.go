@@ -57,7 +57,7 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 }
 
 // serverOptions returns the embedded server's options: routes to all peers, and one account per
-// class with dedicated route connections.
+// class. Each of these accounts has dedicated route connections.
 func serverOptions(c Config) (*server.Options, error) {
 	host, portText, err := net.SplitHostPort(c.Listen)
 	if err != nil {
@@ -106,7 +106,7 @@ func serverOptions(c Config) (*server.Options, error) {
 	if c.TLS == nil || c.Secret != "" {
 		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret}
 		options.Cluster.Username, options.Cluster.Password = routeUser, login.password
-		options.CustomRouterAuthentication = &login // A pointer, because a reload compares the options: see updateRoutes.
+		options.CustomRouterAuthentication = &login // This must be a pointer, because a reload compares the old and new options: see updateRoutes.
 	}
 	for name, address := range c.Peers {
 		if name != c.Name {

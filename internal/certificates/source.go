@@ -18,8 +18,8 @@ const (
 	// pollInterval is how often the files are polled. Mounted secrets change by swapping symlinks, which
 	// not all systems report as an event. Reading a few kilobytes is cheap.
 	pollInterval = 5 * time.Second
-	// warnBefore is how long before a certificate's expiry the warnings begin. However, they begin only
-	// in the last quarter of the certificate's lifetime, because routine renewal happens earlier.
+	// warnBefore is the longest time before a certificate's expiry at which warnings begin. They never
+	// begin before the last quarter of the certificate's lifetime, because routine renewal happens earlier.
 	warnBefore = 14 * 24 * time.Hour
 	warnEvery  = 24 * time.Hour
 )
@@ -41,9 +41,9 @@ type Config struct {
 	// this broker's host. Both are empty for client listeners.
 	Peers []string
 	Self  string
-	// Joined returns the current hosts of brokers that joined later. It may be nil.
+	// Joined is a function that returns the current hosts of brokers that joined later. It may be nil.
 	Joined func() []string
-	// Guests allows brokers on unknown hosts to connect, provided that they also know the cluster's
+	// Guests, if set, lets brokers on unknown hosts connect, provided that they also know the cluster's
 	// secret. Outgoing connections still require a known host.
 	Guests bool
 	// Logger reports changed, invalid and expiring files. Required.

@@ -56,8 +56,8 @@ type Broker struct {
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
-	// DeadLink names a link that the responding broker can't open to this broker: "beats",
-	// "replication", "gateway" or "transfer". In that case Running is false, although this broker is alive.
+	// DeadLink names a link that the responding broker can't open to this member: "beats", "replication",
+	// "gateway" or "transfer". In that case Running is false, although the member is alive.
 	DeadLink string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
 	// to this broker is cut.

@@ -12,8 +12,8 @@ import (
 const monitor = "schedtrace=2147483647"
 
 // CalmMonitor re-executes this program, with the same pid and arguments, so that Go's monitor
-// thread wakes less often. Call CalmMonitor before doing anything else. It returns only if the
-// system can't exec, or if GODEBUG already sets schedtrace, which is the case after the exec.
+// thread wakes less often. Call CalmMonitor before doing anything else. It returns in only two cases:
+// the system can't exec, or GODEBUG already sets schedtrace (as it does after the exec).
 //
 // The monitor sleeps while all processors are idle. The next system call wakes the monitor, which
 // then checks every 20 µs for a stuck processor. A broker is briefly idle between the steps of

@@ -41,7 +41,7 @@ func (x *execution) checkFormat() error {
 type row map[string]string
 
 // print prints a JSON list in the chosen format. Without columns, it prints all fields down to
-// --depth. The last argument is listing.whole.
+// --depth. If whole names a field, that field's object is printed as JSON in a single column.
 func (x *execution) print(list []byte, columns []string, whole string) error {
 	switch x.format() {
 	case "raw_json":
@@ -101,8 +101,9 @@ func compareColumns(a, b string) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b))
 }
 
-// add adds an object's fields as cells. A nested field gets a column such as "a.b". The prefixes
-// may take up to room bytes. It returns the room that is left, and stops when that is negative.
+// add adds an object's fields as cells. A nested field gets a column such as "a.b", whose prefix is
+// "a.". All prefixes together may take up to room bytes. add returns the number of bytes left, and
+// stops as soon as that number is negative.
 func (r row) add(prefix string, object gjson.Result, depth int, whole string, room int) int {
 	object.ForEach(func(key, value gjson.Result) bool {
 		room -= len(prefix)
@@ -117,7 +118,7 @@ func (r row) add(prefix string, object gjson.Result, depth int, whole string, ro
 	return room
 }
 
-// cell formats a value as v1 does, which spells values as Python does.
+// cell formats a value like version 1 of RabbitMQ's rabbitmqadmin, which uses Python's spelling.
 func cell(value gjson.Result) string {
 	switch value.Type {
 	case gjson.True:

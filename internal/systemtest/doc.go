@@ -10,8 +10,8 @@
 //	testcluster  three brokers with faults; package client       make faults, chaos,
 //	             also uses these clusters in its tests           standstill, catchup, starved
 //	limits       overload of a broker that has little memory     make limits
-//	hosts        brokers in network namespaces of their own,     make hosts
-//	             with single links cut, or as pods
+//	hosts        brokers in network namespaces of their own      make hosts
+//	             (with single links cut), or brokers as pods
 //	upgrade      reading data that earlier releases wrote        make released
 //	install      the program and the SDK, as users get them
 //	installed    the .deb, from its installation to its purge    make installed

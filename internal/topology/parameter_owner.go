@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// The owner of a parameter has its own ops, and is never part of the name or the value. So nothing
-// that a user stored under an older release can name an owner.
+// A parameter's owner is set by separate ops, and is never encoded in the parameter's name or value.
+// So no name or value that a user stored under an older release can be mistaken for an owner.
 
 // Revision returns a number that changes whenever the parameter with p's key is stored again or gets
 // an owner. It returns 0 if the parameter is missing or has no owner.
@@ -92,8 +92,9 @@ func (o deleteRevision) apply(s *State, _ *Effects) OpResult {
 	return s.storeParameter(&o.parameter, storedParameter{})
 }
 
-// AppendDeleteRevision deletes the parameter with p's key if it still has the given revision. So a
-// link that has finished does not delete a newer parameter of the same name. REQUIRES: LinkLevel.
+// AppendDeleteRevision deletes the parameter with p's key if it still has the given revision. The
+// check keeps a finished link, such as a shovel, from deleting a newer parameter of the same name.
+// REQUIRES: LinkLevel.
 func AppendDeleteRevision(dst []byte, p Parameter, revision uint64) []byte {
 	p.Value = ""
 	return binary.AppendUvarint(appendParameter(dst, opDeleteRevision, &p), revision)

@@ -49,7 +49,8 @@ func newPolicies(a *Applied) *atomic.Pointer[Applied] {
 }
 
 // Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the
-// first broker's in-memory queues. This rule must not change, because old logs must replay identically.
+// in-memory queues of broker number 1. This rule must not change, because old logs must replay
+// identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
 // TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument.

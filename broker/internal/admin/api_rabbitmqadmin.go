@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
 )
 
-// serveScript serves the rabbitmqadmin script. It needs no login, as in RabbitMQ. Users run the
-// script, so it must hold nothing from the request.
+// serveScript serves the rabbitmqadmin script. The download needs no login, as in RabbitMQ. Users
+// execute what they download, so the script must contain no text taken from the request.
 func serveScript(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-cache")
@@ -21,8 +21,8 @@ func serveScript(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, script)                            // An error means that the client is gone.
 }
 
-// withScriptRoute adds the route on which the script runs its commands. A command's request goes to
-// the given routes as the same user, so their rights and limits apply.
+// withScriptRoute adds the route on which the script runs its commands. A command calls the given
+// routes as the user who sent it, so the usual rights and limits of those routes apply.
 func (s *Server) withScriptRoute(routes []route) []route {
 	api := newRouter(routes)
 	run := func(w http.ResponseWriter, r *http.Request, _ []string) { runCommand(w, r, api) }

@@ -37,8 +37,9 @@ func (c slowConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Regression test: a client that closed right after a basic.get with no-ack received the message
-// again. The group did not yet know that the message had been written to the client, and requeued it.
+// Regression test: if a client closed right after a no-ack basic.get, it received the message again.
+// The group requeued the message, because it did not yet know that the message had been written to
+// the client.
 func TestAMessageWithoutAckIsSettledBeforeItsChannelCloses(t *testing.T) {
 	for name, last := range map[string]amqp.Method{"channel": &amqp.ChannelClose{}, "connection": &amqp.ConnectionClose{}} {
 		t.Run(name, func(t *testing.T) {

@@ -105,7 +105,7 @@ func TestLapinMayBeSilentWhileItIsBlocked(t *testing.T) {
 	address := serveBlocked(t, s)
 	opening := openingFramesOf(amqp.Table{"product": "lapin"}, 1)
 	_, living := blockedPublisher(t, s, address, opening)
-	for range 2 { // Two rounds always take longer than the live client's heartbeat timeout.
+	for range 2 { // After two rounds, the live client has been silent for longer than its heartbeat timeout.
 		_, lost := blockedPublisher(t, s, address, opening)
 		loseHost(t, lost)
 		expectSoon(t, "the client on an unreachable host to be dropped", lost.outbox.hasLeft)

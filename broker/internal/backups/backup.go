@@ -108,7 +108,7 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 // If a queue is being relocated, its former group is captured before its new group, so that a
 // message in transit between the two groups is in at least one capture.
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
-	left := make(map[entry.GroupID][]entry.GroupID) // maps a destination group to the former groups
+	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
 	s.Metadata.View(func(state *topology.State) {
 		for _, q := range state.Relocating() {
 			if q.Former != 0 {

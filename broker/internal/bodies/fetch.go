@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxFetches limits how many fetches a broker sends at a time, and also how many it serves at a
-	// time. This bounds the memory that fetches use.
+	// maxFetches limits how many fetch requests a broker sends at a time, and also how many it serves
+	// at a time. This bounds the memory used for fetching.
 	maxFetches = 8
 	// maxFetchBytes bounds the total size of the bodies in one fetch. A single body may be larger.
 	maxFetchBytes = 1 << 20

@@ -36,7 +36,7 @@ func (a *appliedIndexes) allRestarting(ctx context.Context, index uint64, others
 	decided := a.waitUntil(ctx, func() bool {
 		serves = slices.ContainsFunc(others, func(name string) bool { return a.phases[name] == PhaseServes })
 		return serves || !slices.ContainsFunc(others, func(name string) bool {
-			return a.phases[name] != PhaseStarts || a.byName[name] < index // An older announcement may be stale.
+			return a.phases[name] != PhaseStarts || a.byName[name] < index // A phase announced before the broker applied index may be stale.
 		})
 	})
 	return decided && !serves

@@ -12,9 +12,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// planParameters plans the parameters. The importer owns each link that the import creates or
-// changes. An unchanged link keeps its owner, or stays without one: deployments repeat their imports,
-// and must not start a link that nobody has looked at.
+// planParameters plans the parameters. The importing user becomes the owner of each link that the
+// import creates or changes. An unchanged link keeps its owner, or stays without one. The reason is
+// that deployments repeat their imports, and a repeat must not start a link that nobody has reviewed.
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
 	return each(d.Parameters, func(one topology.Parameter, at Position) string {
@@ -52,7 +52,8 @@ func (p *plan) planParameters(d *File) error {
 	})
 }
 
-// whyIdle returns the end of the warning about a parameter without effect, or "" if no warning is due.
+// whyIdle returns the reason why a parameter has no effect, as a suffix for the warning. It returns ""
+// if no warning is due.
 // An invalid link does not fail the import, because older releases stored and exported such links.
 func whyIdle(one topology.Parameter) string {
 	switch problem := links.Check(one, true); { // Only administrators import.

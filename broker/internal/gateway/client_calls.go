@@ -53,8 +53,8 @@ func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
 // unreachable. The calls need not be sent, because the Client resumes its session without those
-// consumers and channels. If the leader stays the same, it drops them when the session resumes. A new
-// leader never learns of them.
+// consumers and channels. If the leader stays the same, the leader drops those consumers and
+// channels when the session resumes. A new leader never learns of them.
 // REQUIRES: mu held.
 func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {

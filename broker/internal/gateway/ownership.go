@@ -23,8 +23,8 @@ type OwnershipKey struct {
 }
 
 // OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket.
-// Each pause starts a new epoch of Config.Pause. arrived is the delivery's epoch, and now is the
-// current, later epoch.
+// Each pause starts a new epoch of Config.Pause. The argument arrived is the epoch in which the
+// delivery arrived. The argument now is the current epoch, which is later.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()

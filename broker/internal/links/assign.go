@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// standing says what the topology's leader may do with a broker's links.
+// standing is a broker's state, which decides what the topology's leader may do with the broker's links.
 type standing uint8
 
 const (
@@ -39,9 +39,10 @@ type change struct {
 // assign returns the next steps towards an even spread of the links over the available brokers. It is
 // a pure function. With rebalance unset, it takes no link from an available broker.
 //
-// A link never goes straight from one broker to another. assign revokes the assignment first. Then the
-// broker deletes the assignment, or assign replaces it if the broker is still expired. The first step
-// matters even for an expired broker, which may return while the step is being committed.
+// A link never goes straight from one broker to another. First, assign revokes the assignment. Then the
+// old broker deletes the assignment, or assign replaces the assignment if that broker is still expired.
+// Revoking comes first even for an expired broker, because that broker may come back while the change
+// is being committed.
 func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, brokers map[string]standing, rebalance bool) (changes []change) {
 	load := loadOf(links, assigned, brokers)
 	needed := make(map[topology.LinkID]bool, len(links))
@@ -52,7 +53,7 @@ func assign(links []wanted, assigned map[topology.LinkID]topology.Assignment, br
 		case !has || a.Revoked && brokers[a.Broker] == expired:
 			changes = append(changes, change{id: l.id, replaces: a.Number, broker: load.take()})
 		case a.Revoked:
-			rebalance = false // The link will change the load when it arrives.
+			rebalance = false // Don't rebalance yet: the loads will change when this link gets its new broker.
 		case brokers[a.Broker] == expired || brokers[a.Broker] == leaving:
 			changes = append(changes, change{l.id, a.Number, a.Broker, true})
 		}
@@ -103,7 +104,7 @@ func (l load) take() string {
 	return name
 }
 
-// even revokes as few links as possible, so that the loads will differ by at most one.
+// even balances the loads so that they will differ by at most one. It revokes as few links as possible.
 func (l load) even(links []wanted, assigned map[topology.LinkID]topology.Assignment) (changes []change) {
 	movable := make(map[string][]topology.LinkID)
 	for _, link := range links {

@@ -9,7 +9,8 @@ import (
 // sets the message aside, and leaves it unacked at the source. Rejecting the message would lose it unless
 // the source dead-letters it. Reconnecting would count against the delivery limit of every prefetched message.
 
-// retryPerRoute lengthens the pause between retries, so that many routes without a queue cause little traffic.
+// retryPerRoute is added to the pause between retries, once for each route that leads to no queue.
+// This keeps the retry traffic low even if there are many such routes.
 const retryPerRoute = 50 * time.Millisecond
 
 // route is the address of a publish.
@@ -19,7 +20,7 @@ func (m *message) route() route { return route{m.out.Exchange, m.out.Key} }
 
 // aside holds the messages that a transfer has set aside.
 type aside struct {
-	count  int    // of the messages that were set aside and are not settled
+	count  int    // the number of messages that were set aside and are not settled
 	reason string // why the first of them was set aside; "" if count is 0
 	// unrouted holds the messages of each route that leads to no queue, oldest first. The pump retries only
 	// the oldest, and the others wait behind it. So the messages of one route stay in order.
@@ -75,7 +76,7 @@ func (t *transfer) retryRoutes() {
 	t.aside.due, t.aside.retry = nil, nil
 }
 
-// releaseRoute lets the messages that wait behind m continue.
+// releaseRoute unblocks the messages that are waiting behind m.
 func (t *transfer) releaseRoute(m *message) {
 	if waiting := t.aside.unrouted[m.route()]; len(waiting) > 0 && waiting[0] == m {
 		delete(t.aside.unrouted, m.route())
@@ -95,7 +96,7 @@ func (t *transfer) settleAside(m *message) {
 // resume continues after the destination has closed the channel because of one message. The destination
 // does not say which message, so the pump publishes one at a time until the refusal repeats.
 func (t *transfer) resume(refusal string) error {
-	_, _ = t.sortFlight() // A returned message is published again, and returns again.
+	_, _ = t.sortFlight() // The results are not needed: a returned message is republished, and then returned again.
 	adapted, err := t.to.reopen()
 	switch {
 	case adapted:

@@ -70,8 +70,8 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 	}
 }
 
-// A deposed leader leaves a deletion and a waiting consumer to the next leader. That leader receives
-// the consumer before the deletion.
+// A leader is deposed while a deletion is pending and a consumer is waiting. The next leader must
+// decide both requests, and it receives the consumer's request first.
 func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}

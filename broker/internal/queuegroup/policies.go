@@ -14,7 +14,8 @@ import (
 // metadata/policies.go finds the queues whose policy has changed. After this step, queue/policy.go
 // applies the new settings on every copy. docs/architecture.md lists all steps.
 
-// maxConfigured limits how many queues are checked in one call on the loop.
+// maxConfigured limits how many queues are checked in each function that the group's loop runs for
+// ApplyPolicies.
 const maxConfigured = 1000
 
 // ApplyPolicies computes the queues' settings from their arguments and current policies. If this

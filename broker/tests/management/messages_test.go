@@ -220,7 +220,7 @@ func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 	bt.Request(t, b, bt.Guest, "POST", "queues/%2f/from/messages/move", `{"to":"mine"}`, 409)
 }
 
-// Moving messages survives changes of leader. Each message arrives once, and in order.
+// A move of messages continues across changes of leader. Each message arrives once, and in order.
 func TestMovedMessagesArriveOnceAcrossLeaderChanges(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })

@@ -17,7 +17,7 @@ import (
 // maxWatchedQueues is how many queues are fetched. The queues with the most messages come first.
 const maxWatchedQueues = 100
 
-// maxWatchedLinks is how many links that are down get a line of the picture.
+// maxWatchedLinks limits how many down links status --watch lists, one per line.
 const maxWatchedLinks = 3
 
 // watchedStatus holds the data that status --watch shows.

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// term is an Erlang term. Atoms, numbers, strings and binaries are scalars, which differ only in their text.
+// term is an Erlang term. Atoms, numbers, strings and binaries are all scalars: only their text is
+// kept, not their type.
 type term struct {
 	kind  byte // '[' for a list, '{' for a tuple, 0 for a scalar
 	text  string
@@ -46,13 +47,13 @@ func (s *scanner) advance(n int) {
 	s.rest = s.rest[n:]
 }
 
-// skip passes spaces and comments, and reports whether any text remains.
+// skip advances past spaces and comments, and reports whether any text remains.
 func (s *scanner) skip() bool {
 	s.advance(len(space.FindString(s.rest)))
 	return s.rest != ""
 }
 
-// take passes the given token if it comes next.
+// take consumes the given token if it comes next.
 func (s *scanner) take(token string) bool {
 	found := s.skip() && strings.HasPrefix(s.rest, token)
 	if found {

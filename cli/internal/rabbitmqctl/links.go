@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-// RabbitMQ's commands show the links of one node. These show the links of the whole cluster, because
-// the cluster chooses the broker of each link.
+// RabbitMQ's commands show the links of one node. The commands below show the links of the whole
+// cluster, because the cluster chooses which broker runs each link.
 var linkCommands = []command{
 	{"shovel_status", "", "lists the shovels of the cluster", 0, -1, 0, connected, shovelStatus},
 	{"restart_shovel", "[--vhost <vhost>] <name>", "restarts a shovel", 1, 1, 0, connected, restartShovel},
@@ -38,7 +38,7 @@ func shovelStatus(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	// As in RabbitMQ, a detail of an end appears only if a shovel has that detail.
+	// As in RabbitMQ, a source_* or destination_* column appears only if some shovel has that field.
 	return x.write(items, slices.DeleteFunc(slices.Clone(shovelColumns), func(c column) bool {
 		isDetail := strings.HasPrefix(c.name, "source_") || strings.HasPrefix(c.name, "destination_")
 		return isDetail && !slices.ContainsFunc(items, func(item gjson.Result) bool { return item.Get(c.field).Exists() })
@@ -55,7 +55,7 @@ func deleteShovel(ctx context.Context, x *ctl, args []string) error {
 	return x.removeOfShovel(ctx, x.pathOf("shovels/vhost", args[0]))
 }
 
-// removeOfShovel sends a DELETE request for a path of a shovel.
+// removeOfShovel sends a DELETE request to an API path that refers to a shovel.
 func (x *ctl) removeOfShovel(ctx context.Context, path string) error {
 	err := x.remove(ctx, path)
 	if exit.IsNotFound(err) {

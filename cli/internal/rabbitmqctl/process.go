@@ -33,13 +33,14 @@ func isRunning(pid int) bool {
 	return !errors.Is(p.Signal(syscall.Signal(0)), os.ErrProcessDone) && !zombie.MatchString(procFile(pid, "status"))
 }
 
-// exitTime limits the wait for a process that is not known to be a broker. The broker may run in
-// another container, where its process id has another meaning.
+// exitTime limits the wait for a process that is not known to be a broker. If the broker runs in
+// another container, its process id may belong to an unrelated process in this container.
 const exitTime = 5 * time.Second
 
 // watchExit returns a function that waits until the broker's process has ended. The caller checks the
 // context afterwards.
-// REQUIRES: the broker is not stopping yet, because a process loses its command line as it exits.
+// REQUIRES: the broker is not stopping yet. watchExit recognizes a broker by its command line, and a
+// process loses its command line as it exits.
 func watchExit(pid int) func(context.Context) {
 	isBroker := strings.Contains(procFile(pid, "cmdline"), "\x00serve\x00")
 	return func(ctx context.Context) {

@@ -12,7 +12,7 @@ import (
 // maxHeldLine is the maximum size of a buffered partial line, in bytes. A longer line is split.
 const maxHeldLine = 64 << 10
 
-// prefixes lets several processes share one output stream. It writes whole lines, each prefixed
+// prefixes is an output stream that several processes share. It writes whole lines, each prefixed
 // with the name of its process.
 type prefixes struct {
 	mu  sync.Mutex

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// builtIn is the environment variable that tells the enclosed process the directory of the image.
+	// builtIn names the environment variable that passes the image's directory to the enclosed process,
+	// which is this program run again in private namespaces.
 	builtIn = "MIRRORMQ_IMAGE"
 	// work holds all files of the enclosed process, in memory.
 	work = "/run/image"
@@ -107,7 +108,7 @@ func load(dir string) error {
 	}
 	type reference struct{ Digest string }
 	blob := func(r reference) string { return work + "/blobs/" + strings.Replace(r.Digest, ":", "/", 1) }
-	// The layout's index leads to the index of platforms, and that index leads to the manifest.
+	// The archive's index.json points to an index of platforms, which points to the manifest.
 	for path := work + "/index.json"; ; {
 		var document struct {
 			Manifests, Layers []reference
@@ -135,7 +136,7 @@ func readJSON(path string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// run runs a program of this machine.
+// run runs a program that is installed on this machine.
 func run(command ...string) error {
 	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, out)

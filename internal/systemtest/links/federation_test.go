@@ -12,7 +12,8 @@ import (
 // name, so it also matches the objects that other links declare here.
 func (s *site) federate(applyTo string, upstream *site, maxHops int) {
 	s.t.Helper()
-	// RabbitMQ 3.10 restarts the links of all vhosts that have an upstream of this name, and drops their messages.
+	// The upstream's name includes its vhost, to keep names apart. RabbitMQ 3.10 restarts the links of
+	// all vhosts that have an upstream of the same name, and drops the messages of those links.
 	s.putParameter("federation-upstream", "from-"+upstream.vhost, `{"uri":%q,"max-hops":%d,"reconnect-delay":1}`, upstream.uri(), maxHops)
 	s.request("PUT", "policies/VHOST/federate", fmt.Sprintf(`{"pattern":"^(?!amq[.])","apply-to":%q,"definition":{"federation-upstream-set":"all"}}`, applyTo))
 }
@@ -74,7 +75,7 @@ func TestExchangesFederatedBothWaysSendNothingInCircles(t *testing.T) {
 	t.Parallel()
 	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
 	here, there := ours.subscribe("all.#"), theirs.subscribe("all.#")
-	// With this many hops, only the check for loops stops a message.
+	// The hop limit is so high that nothing but the loop check stops a message.
 	ours.federate("exchanges", theirs, 5)
 	theirs.federate("exchanges", ours, 5)
 	ours.awaitBinding("all.#", true)

@@ -132,9 +132,10 @@ func (s *site) startPublisher() (stop func()) {
 	return stop
 }
 
-// publishUntil publishes over one connection. It returns true if it has stopped after a confirm
-// because running has ended. The publisher is idempotent, so that its own retries make no duplicates.
-// Both sites use the same producer name and numbers, which would collide if the links passed them on.
+// publishUntil publishes over one connection. It returns true if it stopped, after a confirm, because
+// the given context ended. The publisher is idempotent, so that its own retries make no duplicates.
+// Both sites use the same producer name and sequence numbers. If the links forwarded those headers,
+// one site's messages would look like duplicates of the other's.
 func (s *site) publishUntil(running context.Context) bool {
 	connection, err := s.living().Dial(amqp.Config{Heartbeat: clientHeartbeat})
 	if err != nil {
