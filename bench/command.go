@@ -13,14 +13,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. binary
-// is the default of --binary, which names the mirrormq program to start.
+// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. The
+// argument is the default of the flag --binary, which names the mirrormq program to start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",
 		Usage: "measure a broker: throughput, latency, memory, restart, disk",
 		Description: "Each scenario starts a broker of its own (--broker mirrormq or rabbitmq), or uses\n" +
-			"the running one at --url. Every message is verified: once each, in order, intact.\n\n" +
+			"the running one at --url. It verifies that each message arrives once, in order, intact.\n\n" +
 			"   mirrormq bench run                                   2 publishers, 2 consumers, 1 KiB, quorum queue\n" +
 			"   mirrormq bench run --url amqp://guest:guest@127.0.0.1:5672/ --pid $(pidof mirrormq)\n" +
 			"   mirrormq bench latency --duration 10s\n" +

@@ -22,8 +22,8 @@ type window struct {
 
 func newWindow(size int) *window {
 	// Allocate twice the size: with out-of-order confirms, the oldest tag may stay unconfirmed while
-	// newer tags are published and confirmed. In addition, window.full ensures that no slot is
-	// overwritten.
+	// newer tags are published and confirmed. If even twice the size is not enough, window.full makes
+	// the publisher wait, so no slot is overwritten.
 	w := &window{sentAt: make([]atomic.Int64, 2*size), wake: make(chan struct{}, 1)}
 	w.mu.oldest = 1
 	return w

@@ -50,8 +50,8 @@ type ledGroup struct {
 	reportedAt time.Time
 }
 
-// NewBeater returns a Beater. The log counts as hanging when a write waits longer than hang for its
-// fsync. A hang of 0 means DefaultHang.
+// NewBeater returns a Beater. The argument is the hang limit: the log counts as hanging when a write
+// waits longer than that for its fsync. A limit of 0 means DefaultHang.
 func NewBeater(hang time.Duration) *Beater {
 	if hang <= 0 {
 		hang = DefaultHang
@@ -61,8 +61,8 @@ func NewBeater(hang time.Duration) *Beater {
 
 // Lead records that this broker leads a group. The group's loop calls Lead on every tick. A loop
 // that has not called Lead within the hang limit counts as hanging, and its group is left out of the
-// beats. If the call of Make is late as well, the whole broker was paused, and the pause does not
-// count towards the limit.
+// beats. But if Make is also called late, the whole broker was paused, and the length of the pause
+// does not count towards the limit.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,8 +108,8 @@ func (b *Beater) find(group entry.GroupID) (at int, found bool) {
 }
 
 // Make appends the datagram to dst. It returns false if there is nothing to send, because this
-// broker leads no group or its log hangs. oldest is the start time of the oldest unsynced write, or
-// zero if there is none.
+// broker leads no group or its log hangs. The argument "oldest" is the start time of the oldest
+// unsynced write, or zero if there is none.
 func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

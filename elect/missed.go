@@ -7,13 +7,13 @@ import "time"
 // to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two
-// brokers may each be told that they are unreachable from the other broker. Without this minimum,
-// they would pass leadership back and forth until both have fresh reports.
+// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, each of
+// two brokers may be told that the other cannot reach it. Without this minimum, the two would pass
+// leadership back and forth until both have fresh reports.
 const minMissedTenure = 500 * time.Millisecond
 
-// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: no peer can reach a
-// dead broker, so such reports say nothing about that broker's links.
+// updateMissed records which voters are missed, according to LocalState.Missed. It skips dead
+// brokers: no peer can reach a dead broker, so such reports say nothing about that broker's links.
 func (e *Elector) updateMissed(now time.Time) {
 	for i := range e.voters {
 		v := &e.voters[i]

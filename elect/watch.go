@@ -45,7 +45,8 @@ func (w *Watch) Add(heard time.Time, leader string, beat Beat) {
 }
 
 // Remove stops watching a group. It returns the time at which the group's leader was last heard, or
-// the current time if this broker leads the group. known is false if this broker was paused.
+// the current time if this broker leads the group. The second result is false if this broker was
+// paused.
 func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, known bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

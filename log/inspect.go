@@ -95,8 +95,8 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	return 0, nil
 }
 
-// gapError reports a gap between segments. A gap is not damage if compaction has already dropped
-// the segments up to it. In that case a power failure undid the removal of only some of them.
+// gapError reports a gap between segments. A gap is not damage if compaction has already dropped all
+// segments before the gap's end. In that case a power failure undid some of the segments' removals.
 type gapError struct {
 	DamagedError
 	end uint64

@@ -153,8 +153,9 @@ func (r *recovery) save(side *sideIndex) {
 	}
 }
 
-// begin creates an empty newest segment. The library tidwall/wal, with its option AllowEmpty, continues
-// at the sequence number in the segment's file name. REQUIRES: the preceding segment is durable.
+// begin creates an empty newest segment. The library tidwall/wal accepts an empty segment if its
+// option AllowEmpty is set, and takes the next sequence number from the segment's file name.
+// REQUIRES: the preceding segment is durable.
 func (r *recovery) begin(first uint64) error {
 	s := r.catalog.addSegment(first)
 	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
@@ -167,8 +168,9 @@ func (r *recovery) begin(first uint64) error {
 }
 
 // removeDroppedSegments removes segments that compaction dropped but that a crash left on disk. A
-// kindFront record says which segments were dropped. It returns true if it removed any. Loading then
-// has to start again, since the catalog already holds obsolete entries from those segments.
+// kindFront record says which segments were dropped. The result is true if any segment was removed.
+// Loading then has to start again, since the catalog already holds obsolete entries from those
+// segments.
 func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {

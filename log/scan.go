@@ -144,12 +144,13 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 // checkTorn returns nil if an invalid record in the newest segment is a torn tail (a write that a
 // crash left incomplete). A "synced record" (kindSynced) says that all earlier records are durable.
 // If a valid synced record follows the invalid record, checkTorn therefore returns a *DamagedError.
-// A message body can't contain a valid synced record, since a record's checksum covers the record's
-// place in the segment. The cost is O(bytes).
+// Bytes in a message body can't be mistaken for a valid synced record, since a record's checksum
+// covers the record's place in the segment. The cost is O(bytes).
 func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
-	// sector. Such a record says only that the valid records before it were synced. So the search skips
-	// the length of one synced record. That can't skip another record, because no record is shorter.
+	// sector. Such a record says only that the valid records before it were synced. So the search starts
+	// syncedBytes after the invalid record's start. It misses no other record, because no record is
+	// shorter than a synced record.
 	from := bad.offset + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {

@@ -46,7 +46,7 @@ type modelDelivery struct {
 	channel   ChannelID
 	counts    bool // the delivery counts towards prefetch limits
 	settling  bool
-	requeuing bool // this leader has proposed a Requeue; the previous field is then true as well
+	requeuing bool // this leader has proposed a Requeue; the field settling is then true as well
 }
 
 func newDispatchModel(m *Machine, priorities func() uint8) *dispatchModel {
@@ -444,8 +444,8 @@ func TestDispatcherMatchesItsModel(t *testing.T) {
 // limits are the values to choose from for consumer and channel limits.
 var limits = []uint32{0, 1, 2, 5, 40}
 
-// die rolls a die: it returns a uniformly random number below the given number of sides. Most of the
-// integers that package rapid draws are small, which would make some choices nearly impossible.
+// die rolls a die: it returns a uniformly random number below the given number of sides. The rapid
+// library itself draws mostly small integers, which would make some choices nearly impossible.
 func die(t *rapid.T, sides int) int {
 	u := rapid.Uint32().Draw(t, "die") * 2654435761
 	return int(uint64(u) * uint64(sides) >> 32)

@@ -48,8 +48,8 @@ func (w *model) touch(p *modelProducer) {
 	}
 }
 
-// isNew reports whether an enqueue's sequence number is new. It looks the producer up both with and
-// without its user.
+// isNew reports whether an enqueue's sequence number is new. It looks for the producer under the
+// enqueue's user, and also under the empty user name.
 func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 	if o.sequence == 0 {
 		return true

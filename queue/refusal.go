@@ -43,8 +43,8 @@ func (r *refusals) add(seq uint64, op uint32) {
 	r.runs = append(r.runs, refusal{seq, op, op})
 }
 
-// has reports whether an op was refused. known is false if the submission's sequence number is
-// below r.floor.
+// has reports whether an op was refused. The second result is false if the submission has been
+// forgotten, that is, if its sequence number is below r.floor.
 func (r *refusals) has(seq uint64, op uint32) (refused, known bool) {
 	if seq < r.floor {
 		return false, false

@@ -120,7 +120,7 @@ func appendControl(dst []byte, h head, c control) []byte {
 	return dst
 }
 
-// appendBeat combines a hello and a datagram into a beat frame.
+// appendBeat combines a hello frame and a datagram's payload into one beat frame.
 func appendBeat(hello, datagram []byte) []byte {
 	b := make([]byte, 0, len(hello)+1+len(datagram))
 	b = append(append(b, hello[:headSize]...), byte(len(hello)-headSize))

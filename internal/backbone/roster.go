@@ -78,8 +78,9 @@ func (r *roster) peers() map[string]string {
 
 // pairOf returns a nonzero hash of the names of this broker and the other one, or 0 if both are
 // founders of the cluster. The two brokers send this hash in their hellos (periodic liveness frames).
-// A broker that joined later may be removed, and its number reused, before it learns of its removal.
-// The hash distinguishes the number's old holder from the new one.
+// A broker that joined later may be removed, and another broker may get its number before the
+// removed broker learns of the removal. The hash distinguishes the number's old holder from the new
+// one.
 func pairOf(c Config, other string) uint64 {
 	if slices.Contains(c.Founders, c.Name) && slices.Contains(c.Founders, other) {
 		return 0
@@ -89,9 +90,10 @@ func pairOf(c Config, other string) uint64 {
 	return h.Sum64() | 1
 }
 
-// AddPeer adds a broker. A broker that joined later needs a free slot from len(Config.Founders) to 63;
-// a founder that comes back needs its original slot. Calling AddPeer again with the same name and
-// slot changes the address. AddPeer does not block. Errors wrap ErrConfig.
+// AddPeer adds a broker, whose number will be the given slot. A broker that is not a founder needs a
+// free slot from len(Config.Founders) to 63; a founder that comes back needs its original slot.
+// Calling AddPeer again with the same name and slot changes the address. AddPeer does not block.
+// Errors wrap ErrConfig.
 func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	b.joining.Lock()
 	defer b.joining.Unlock()

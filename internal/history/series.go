@@ -47,9 +47,9 @@ func (s *Series) Changed() int64 { return s.changed }
 // Size returns the approximate memory use of the series, in bytes.
 func (s *Series) Size() int { return s.recent.size() + s.long.size() }
 
-// Each calls fn for each stored row, starting at tick from. now is the current tick. Long-term rows
-// are Span.Every ticks apart, so the first row may lie just before the starting tick. fn must not
-// keep the row.
+// Each calls fn for each stored row. The argument "from" is the starting tick, and "now" is the
+// current tick. Long-term rows are Span.Every ticks apart, so the first row may lie just before the
+// starting tick. fn must not keep the row.
 func (s *Series) Each(span Span, from, now int64, fn func(tick int64, row []uint64)) {
 	recent := now - span.Recent + 1
 	if from < recent {

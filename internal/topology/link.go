@@ -99,9 +99,9 @@ func (o assignLink) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendAssignLink gives a link a new assignment with a new number, or none if broker is "". replaces
-// is the number of the current assignment, or 0 for none. If it is outdated, nothing changes, and the
-// result is Exists. REQUIRES: LinkLevel.
+// AppendAssignLink gives a link a new assignment with a new number. If broker is "", it deletes the
+// assignment instead. The argument replaces is the number of the current assignment, or 0 for none.
+// If that number is outdated, nothing changes, and the result is Exists. REQUIRES: LinkLevel.
 func AppendAssignLink(dst []byte, id LinkID, replaces uint64, broker string, revoked bool) []byte {
 	return assignLink{id, replaces, Assignment{Broker: broker, Revoked: revoked}}.append(dst)
 }

@@ -14,8 +14,8 @@ import (
 type Parameter struct {
 	Vhost, Component, Name string // Vhost and Component are "" for a global parameter
 	Value                  string // JSON
-	// Owner is the user whose rights the parameter's links have. Without an owner the links don't
-	// run. Only AppendPutOwnedParameter stores the owner, and deleting the user clears it.
+	// Owner names a user. The parameter's links run with that user's rights, and don't run without an
+	// owner. Only AppendPutOwnedParameter stores the owner, and deleting the user clears this field.
 	Owner string
 }
 

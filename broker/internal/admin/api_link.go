@@ -91,7 +91,7 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []h
 		l := &planned[i]
 		report, answered := reports[l.Node]
 		switch status := report[linkID(l)]; {
-		case l.State == httpapi.LinkStopped: // The topology says why.
+		case l.State == httpapi.LinkStopped: // The planned link already has the reason, from the topology.
 		case status != nil:
 			*l = *status
 		case l.Node != "" && !answered:
@@ -111,7 +111,8 @@ func (s *Server) restartLink(w http.ResponseWriter, r *http.Request, args []stri
 	s.restart(w, r, id.Vhost, func(l *httpapi.Link) bool { return linkID(l) == id })
 }
 
-// restart restarts the link of a vhost that matches. Policymakers and the link's owner may do so.
+// restart restarts the first link in the vhost that the predicate accepts. Policymakers and the
+// link's owner may do so.
 func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, matches func(*httpapi.Link) bool) {
 	if !s.checkVhost(w, r, vhost) {
 		return

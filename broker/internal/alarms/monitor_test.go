@@ -17,8 +17,8 @@ func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
 	if got := look(); got != 20 || collections != 1 {
 		t.Errorf("with garbage above the limit: used = %d after %d collections, want 20 after 1", got, collections)
 	}
-	// Live memory raises an alarm, which clears soon after the memory is released. During the alarm,
-	// garbage collections are rare.
+	// Memory that is still in use raises an alarm, which clears soon after the memory is released.
+	// During the alarm, garbage collections are rare.
 	look()
 	used, live = 150, 150
 	for range 2 * collectEvery {

@@ -162,9 +162,9 @@ func (j *restoration) bind(ctx context.Context) error {
 	return err
 }
 
-// grantAccess creates users, permissions and rules, so that clients can connect. If there are no
-// permissions to restore, the user that runs the restore gets full access to the restored vhosts, as
-// if that user had created them.
+// grantAccess creates users, permissions and rules (limits, parameters and topic permissions), so
+// that clients can connect. If there are no permissions to restore, the user that runs the restore
+// gets full access to the restored vhosts, as if that user had created them.
 func (j *restoration) grantAccess(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for _, u := range j.plan.users {
@@ -225,8 +225,8 @@ const (
 	maxChangeBytes = 256 << 10
 )
 
-// add records one more op in the batch. Its arguments are the results of calling one of package
-// topology's Append functions on c.ops. It flushes the batch when the batch is full.
+// add records one more op in the batch, and flushes the batch when it is full. The arguments are the
+// results of calling one of package topology's Append functions on c.ops.
 func (c *changes) add(ops []byte, err error) {
 	if c.err != nil {
 		return

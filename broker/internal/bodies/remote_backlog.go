@@ -110,7 +110,7 @@ type served struct {
 }
 
 // ServeCopy answers a request from another broker that is reading a local backlog. A separate
-// goroutine reads from the disk and waits until the link can take the answer.
+// goroutine reads from the disk, and waits until the link to that broker has room for the answer.
 func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	key, r := servedKey{to, m.Call}, m.CopyRequest()
 	switch {
@@ -165,7 +165,7 @@ func (s *Source) readServed(key servedKey) ([]byte, error) {
 		return nil, errBacklogClosed
 	}
 	encoded, err := one.backlog.Next()
-	return slices.Clone(encoded), err // Copy, since the next request may arrive during the send.
+	return slices.Clone(encoded), err // Copy, since the next request may reuse the buffer during the send.
 }
 
 // touchServed resets a backlog's idle timer. It returns nil if the backlog is closed.

@@ -58,9 +58,9 @@ func StopBroker(t testing.TB, b *broker.Broker) {
 }
 
 // FreeAddress returns a loopback address that stays reserved until the test ends, even while the
-// broker that uses it is stopped. To keep other tests and processes away, FreeAddress binds the UDP
-// port with the same number. It chooses ports below the ephemeral range and below the range that
-// package freeport uses.
+// broker that uses it is stopped. FreeAddress binds the UDP port with the same number as a lock, so
+// that its calls in other tests and processes skip this port. It chooses ports below the ephemeral
+// range and below the range that package freeport uses.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	const lowest, count = 7000, 3000

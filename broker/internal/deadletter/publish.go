@@ -47,9 +47,9 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	return &d.groups[len(d.groups)-1]
 }
 
-// add adds the dead letters of one message to d. It adds nothing and returns the reason to wait in
-// three cases: a group's window (its allowance of uncommitted ops) is full, a target queue is about
-// to be relocated, or the local topology may lack the target queues.
+// add adds the dead letters of one message to d. In three cases it adds nothing, and returns the
+// reason why the job must wait: a group's window (its allowance of uncommitted ops) is full, a target
+// queue is about to be relocated, or the local topology may lack the target queues.
 func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
@@ -87,8 +87,8 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}
-	// When a target queue is relocated, its new group takes over the record of the dead letters that
-	// the queue has received. A dead letter that is submitted now would be missing from that record.
+	// A group records which dead letters a queue has received. When the queue is relocated, its new
+	// group takes over that record. A dead letter that is submitted now would be missing from it.
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
 		return &w.mu.relocatingTarget, nil
 	}

@@ -9,7 +9,8 @@ import (
 // sortBindings makes the socket sort the arguments of exchange.bind and exchange.unbind.
 //
 // amqp091-go writes a table's fields in random order. RabbitMQ sorts only the outermost table of a
-// binding, so it would not find a binding with x-bound-from again, and could not remove it.
+// binding's arguments, but the argument x-bound-from holds nested tables. Without sorting, RabbitMQ
+// would not find such a binding again, and could not remove it.
 func (s *socket) sortBindings() { s.sortsBindings.Store(true) }
 
 // withSortedArguments encodes p again if it is one whole frame with exchange.bind or exchange.unbind.

@@ -59,7 +59,8 @@ func checkShovel(value string, isAdministrator bool) (problem string) {
 	return problem
 }
 
-// parseShovel accepts RabbitMQ's keys, with their older names. Its result is never nil.
+// parseShovel accepts RabbitMQ's keys, under both their current and their older names. The returned
+// shovel is never nil.
 func parseShovel(value string, isAdministrator bool) (s *shovel, problem string) {
 	s, k := &shovel{prefetch: shovelPrefetch}, &keyReader{}
 	if !decodeJSON(value, &k.object) || k.object == nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// demandPatience is the age from which a gateway.MsgDemand is answered in any case. The leader
-// doesn't learn when a caller gives up, so such calls would pile up otherwise. No timer wakes an idle
-// group for this.
+// demandPatience is how long a gateway.MsgDemand waits before it is answered even without a change.
+// The leader doesn't learn when a caller gives up, so such calls would pile up otherwise. No timer
+// wakes an idle group when this time has passed.
 const demandPatience = 5 * time.Minute
 
 // demandCall is a gateway.MsgDemand that waits for a change.
@@ -20,8 +20,8 @@ type demandCall struct {
 	since time.Time
 }
 
-// answerDemandCalls answers the calls whose queue's demand has changed. It costs O(federated queues)
-// in each round of the loop.
+// answerDemandCalls answers each waiting call if the demand of its queue has changed (see
+// queue.Dispatcher.HasDemand). It costs O(federated queues) in each round of the loop.
 func (g *Group) answerDemandCalls() {
 	if len(g.demandCalls) == 0 {
 		return

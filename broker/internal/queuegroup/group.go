@@ -41,7 +41,7 @@ type Group struct {
 	ttl        queueTTL
 	departing  map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
-	// demandCalls holds the calls of the links of federated queues.
+	// demandCalls holds the calls in which federation links wait for a queue's demand to change.
 	demandCalls []demandCall
 	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering

@@ -153,7 +153,7 @@ func (p *peerUnderTest) ask() {
 	})
 }
 
-// settle acks messages, or requeues them if back is set.
+// settle acks messages. If its first argument is true, it requeues them instead.
 func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	var ranges []entry.Range
 	for _, id := range ids {
@@ -228,8 +228,9 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget makes the leader drop a peer. The callback sends acks or requeues, which the leader does
-// not receive. The peer is then in the same situation as after a change of leader.
+// forget makes the leader drop a peer. First it calls the given function, which may send acks or
+// requeues; the leader does not receive them. The peer is then in the same situation as after a
+// change of leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()

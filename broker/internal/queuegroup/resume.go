@@ -74,8 +74,8 @@ func (g *Group) Suspend(from *gateway.Session) {
 	}
 }
 
-// BeginResume suspends a gateway's old session (was) and transfers its channels to the new session
-// (from).
+// BeginResume suspends a gateway's old session and transfers its channels to the new session. The
+// argument "was" is the old session, and the argument "from" is the new one.
 func (g *Group) BeginResume(from, was *gateway.Session) {
 	g.Suspend(was)
 	s, ok := was.Data().(*sessionChannels)
@@ -117,13 +117,14 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 
 // restoreUnacked assigns to a channel the unacked messages that the channel's gateway reports.
 // Messages that are gone or belong to another channel are refused: restoreUnacked reports them to the
-// gateway and returns them. id is the consumer that got the messages, or 0 for basic.get.
+// gateway and returns them. The argument id names the consumer that got the messages; it is 0 for
+// basic.get.
 func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range) (refused []entry.Range) {
 	if len(held) == 0 {
 		return nil
 	}
-	// If the session was dropped, its messages may already have been copied to the group that the
-	// queue is relocating to.
+	// Refuse all messages if the queue is relocating and the session may have been dropped. The
+	// messages may then already have been copied to the queue's new group.
 	if refused = held; !g.state.Departed(q) || !g.MayBeReassigned(s.gateway.ID()) {
 		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
 	}

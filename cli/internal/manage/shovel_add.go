@@ -21,9 +21,10 @@ import (
 func shovelAddCommand() *cli.Command {
 	return &cli.Command{
 		Name: "add", Usage: "create a shovel, and say whether it runs", ArgsUsage: "NAME",
-		Description: `The cluster runs the shovel until you delete it. An end without a URL is in this
-cluster, and has your permissions. A missing queue is declared. If the shovel can't
-connect, the command says why and exits with 1; the shovel stays and keeps trying.
+		Description: `The cluster runs the shovel until you delete it. A source or destination without a
+URL is in this cluster, and the shovel uses it with your permissions. A missing queue
+is declared. If the shovel can't connect, the command says why and exits with 1; the
+shovel stays and keeps trying.
 
 Examples:
    mirrormq shovel add drain --from-queue old --to-queue new --delete-after queue-length
@@ -41,8 +42,8 @@ Examples:
 			&cli.StringFlag{Name: "to-queue", Usage: "publish to `QUEUE`"},
 			&cli.StringFlag{Name: "to-exchange", Usage: "publish to `EXCHANGE`; without this or --to-queue, each message keeps its exchange"},
 			&cli.StringFlag{Name: "to-key", Usage: "publish with the routing key `KEY` instead of each message's own"},
-			&cli.StringFlag{Name: "delete-after", Usage: "delete the shovel after `N` messages; queue-length counts the source queue at the start"},
-			&cli.StringFlag{Name: "ack-mode", Value: "on-confirm", Usage: "`MODE` on-confirm loses no message; on-publish and no-ack may"},
+			&cli.StringFlag{Name: "delete-after", Usage: "delete the shovel after `N` messages; queue-length means as many as the source queue has at the start"},
+			&cli.StringFlag{Name: "ack-mode", Value: "on-confirm", Usage: "`MODE`: on-confirm (loses no message), on-publish or no-ack (both may lose messages)"},
 			&cli.IntFlag{Name: "prefetch", Value: 1000, Usage: "keep up to `N` messages in flight"},
 			&cli.DurationFlag{Name: "reconnect-delay", Value: 5 * time.Second, Usage: "wait `TIME` after a failure; 0 makes no further attempt"},
 			shovelWaitFlag(),
@@ -68,7 +69,8 @@ var shovelKeys = map[string]string{
 	"ack-mode": "ack-mode", "delete-after": "src-delete-after",
 }
 
-// checkShovelFlags reports the mistakes that the broker could not describe in terms of flags.
+// checkShovelFlags reports mistakes in the flags. The broker could not name the flags in its errors,
+// because it sees only the keys of the shovel's parameter.
 func checkShovelFlags(c *cli.Context) error {
 	switch delay := c.Duration("reconnect-delay"); {
 	case c.IsSet("from-queue") == c.IsSet("from-exchange"):

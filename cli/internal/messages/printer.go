@@ -96,7 +96,7 @@ func (p *printer) write(text []byte) error {
 	return err
 }
 
-// delivery writes a delivery of the SDK (package client) to the buffer.
+// delivery prints a client.Delivery, the SDK's type for a received message, to the buffer.
 func (p *printer) delivery(d *client.Delivery) error {
 	view := amqp.Delivery{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Redelivered: d.Redelivered, Body: d.Body, Headers: d.Headers,

@@ -20,8 +20,8 @@ type installation struct {
 }
 
 // TranslateDirectory translates the configuration of a RabbitMQ node: the files in dir, which is
-// usually /etc/rabbitmq, and this process's RABBITMQ_ variables. The map holds the flags that take
-// precedence, with their values; the translation omits them.
+// usually /etc/rabbitmq, and this process's RABBITMQ_ variables. The argument given maps flags to
+// values. These flags take precedence over the configuration, so the translation omits them.
 //
 // A later source overrides an earlier one: rabbitmq.conf, conf.d, advanced.config, the arguments for
 // Erlang, rabbitmq-env.conf, the variables.
@@ -52,8 +52,8 @@ func TranslateDirectory(dir string, given map[string]string) (Translation, error
 
 func (in *installation) variable(name string) Setting { return in.variables[name] }
 
-// path returns the path in a variable. The default is the file of the given name in the directory,
-// or "" if there is no directory.
+// path returns the path that a variable holds. If the variable is not set, path returns the path of
+// the named file in in.dir, or "" if in.dir is empty.
 func (in *installation) path(variable, name string) string {
 	if in.dir == "" {
 		return in.variable(variable).Value
@@ -67,7 +67,7 @@ func exists(path string) bool {
 }
 
 // mainFile returns the path of the main file, which may not exist. If the name has no extension,
-// RabbitMQ tries both, and prefers the older format.
+// RabbitMQ tries both .conf and .config, and prefers .config, the older format.
 func (in *installation) mainFile() string {
 	path := in.path("CONFIG_FILE", "rabbitmq")
 	switch {

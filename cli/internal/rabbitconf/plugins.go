@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// builtIn lists the plugins that need no note, without the prefix rabbitmq_.
+// builtIn lists the plugins that cause no warning, because the broker does their work. The names
+// lack the prefix rabbitmq_.
 var builtIn = []string{"management", "management_agent", "web_dispatch", "prometheus", "shovel", "shovel_management", "federation", "federation_management"}
 
 // BuiltInPlugins returns the names of the plugins whose work the broker does, sorted.
@@ -24,18 +25,19 @@ func BuiltInPlugins() (names []string) {
 // Plugins describes the plugins that RabbitMQ's configuration enables.
 type Plugins struct {
 	Names    []string
-	Path     string // of the file enabled_plugins; "" if nothing names one
-	Override string // the place of a variable that lists the plugins instead of the file, or ""
+	Path     string // path of the file enabled_plugins; "" if no directory or variable gives one
+	Override string // where a variable is set that overrides the file's list of plugins, or ""
 }
 
-// EnabledPlugins finds the plugins as TranslateDirectory does. If dir is "", only variables name files.
+// EnabledPlugins finds the plugins as TranslateDirectory does. If dir is "", it reads only the files
+// that variables name.
 func EnabledPlugins(dir string) (Plugins, error) {
 	host, err := os.Hostname()
 	if err != nil {
 		return Plugins{}, err
 	}
 	in := &installation{dir: dir, host: host}
-	_ = in.readEnvironment() // No deprecated variable is about plugins.
+	_ = in.readEnvironment() // The error is about deprecated variables, and none of them affects plugins.
 	if err := in.readShellFile(); err != nil {
 		return Plugins{}, err
 	}
@@ -84,7 +86,7 @@ func (t *translator) addPlugins() {
 	management, prometheus := false, false
 	for _, s := range t.installation.plugins {
 		name := strings.TrimPrefix(s.Key, "rabbitmq_")
-		management = management || strings.HasSuffix(name, "management") || name == "top" || name == "tracing" // These depend on it.
+		management = management || strings.HasSuffix(name, "management") || name == "top" || name == "tracing" // These plugins depend on the management plugin.
 		prometheus = prometheus || name == "prometheus"
 		switch {
 		case name == "trust_store":

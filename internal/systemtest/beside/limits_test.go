@@ -10,8 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// refused calls the callback until the broker refuses, and checks the error. It retries because
-// RabbitMQ's counts lag briefly.
+// refused repeats the given attempt until the broker refuses it, and checks the error. The retries
+// are needed because RabbitMQ's counts lag briefly.
 func (a asked) refused(code int, text string, try func() error) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
