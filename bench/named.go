@@ -32,7 +32,7 @@ func Scenarios() []Named {
 		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000
 		}),
-		change("after-load", "as cluster; then all clients leave, and memory is read again 10 s later", 3, func(s *Scenario) {
+		change("after-load", "like the scenario \"cluster\"; then all clients leave, and memory is read again 10 s later", 3, func(s *Scenario) {
 			s.Rest = 10 * time.Second
 		}),
 		change("fan-out", "three brokers, every message to 5 queues through a fanout exchange", 3, func(s *Scenario) {
@@ -41,11 +41,11 @@ func Scenarios() []Named {
 		change("backlog", "one broker, 500,000 messages published before the first is consumed", 1, func(s *Scenario) {
 			s.Backlog, s.Count, s.WarmUp, s.Duration = true, 500_000, 0, 0
 		}),
-		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second over the others", 3, func(s *Scenario) {
+		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second through the other brokers", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window, s.Prefetch, s.Rate = 3, 3, 100, 100, 1500
 			s.WarmUp, s.Duration, s.KillAfter = 2*time.Second, 20*time.Second, 5*time.Second
 		}),
-		change("many-queues", "three brokers, 1,000 queues, each with a publisher at 10 messages a second and a consumer on connections of their own", 3, func(s *Scenario) {
+		change("many-queues", "three brokers, 1,000 queues, each with a publisher (10 messages a second) and a consumer; every client has its own connection", 3, func(s *Scenario) {
 			s.Queues, s.Publishers, s.Consumers = 1000, 1000, 1000
 			s.Window, s.Prefetch, s.Rate = 100, 100, 10_000
 		}),

@@ -108,8 +108,8 @@ func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker,
 	})
 }
 
-// Regression: the if-empty check ran before the deletion. Messages published in between were
-// confirmed, and then deleted with the queue.
+// Regression: the if-empty check and the deletion were two separate steps. Messages published in
+// between were confirmed, and then deleted with the queue.
 func TestDeleteIfEmptyLosesNoConcurrentPublish(t *testing.T) {
 	t.Parallel()
 	var taken atomic.Uint64
@@ -135,8 +135,8 @@ func TestDeleteIfEmptyLosesNoConcurrentPublish(t *testing.T) {
 	})
 }
 
-// Regression: the if-unused check ran before the deletion. A client that got consume-ok in between
-// lost its queue and the messages in it.
+// Regression: the if-unused check and the deletion were two separate steps. A client that got
+// consume-ok in between lost its queue and the messages in it.
 func TestDeleteIfUnusedDropsNoConcurrentConsumer(t *testing.T) {
 	t.Parallel()
 	besideDeletes(t, func(t *testing.T, _ *broker.Broker, name string, consumer, deleter bt.Client) {
@@ -257,7 +257,7 @@ func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 	unregistered := map[entry.QueueID]bool{stray: true}
 	left, err := b.Metadata().Reconcile(soon, g, unregistered)
 	if err == nil || !left[stray] || !there() {
-		t.Errorf("Reconcile returned error %v and left the queues %v (queue exists: %v); want an error and the queue kept", err, left, there())
+		t.Errorf("Reconcile returned error %v and the remaining queues %v (queue exists: %v); want an error and the queue kept", err, left, there())
 	}
 	reach()
 	if _, err := b.Metadata().Reconcile(ctx, g, unregistered); err != nil || there() {

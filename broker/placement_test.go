@@ -107,8 +107,8 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 	c.allThere(brokerName(y))
 }
 
-// The broker that receives a copy is cut off as soon as it can vote. No other broker may drop its
-// copy in exchange for the unreachable one.
+// The broker that receives a new copy is cut off as soon as it can vote. While the new copy is
+// unreachable, no other broker may drop its old copy.
 func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 4, 3)

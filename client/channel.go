@@ -19,7 +19,7 @@ const returnsBuffer = 256
 type channel struct {
 	*amqp.Channel
 	session *session
-	closed  chan *amqp.Error // receives the reason when the AMQP channel closes; is closed after that
+	closed  chan *amqp.Error // receives the reason why the AMQP channel closed; then this Go channel is closed too
 	why     *amqp.Error      // the same reason, stored here once Producer.send has received it
 	// returns receives unroutable messages. The reader goroutine of amqp091-go sends a returned
 	// message here before it completes that message's confirmation. So once a confirmation is done,
@@ -140,7 +140,7 @@ func (p *Producer) open() *channel {
 		if err == nil {
 			return ch
 		}
-		// The usual cause is that the connection has just broken. The other is that it has no free channel.
+		// Usually the connection has just broken. The other possible cause is that it has no free channel.
 		p.client.config.Logger.Debug("no channel to publish on", "broker", s.from.address, "reason", err)
 		if s.pause(p.running, pauses.pause()) != nil {
 			return nil

@@ -40,8 +40,8 @@ type Message struct {
 	Last entry.Position
 	// Fenced is true if the sender refuses leaders whose term is below Message.Round.
 	Fenced bool
-	// NeedsFences is true if the round must wait for messages that report a log position with Fenced
-	// set. That is the case if the group uses an ack quorum above 1 and below the majority.
+	// NeedsFences is true if the round must wait for LeaderMissing messages that have Fenced set.
+	// That is the case if the group uses an ack quorum above 1 and below the majority.
 	NeedsFences bool
 	// Unfit is true if the sender's log hangs or the sender's broker is being stopped.
 	Unfit bool

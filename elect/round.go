@@ -16,7 +16,7 @@ type round struct {
 	// round.message is the last position message that this broker sent, and sentAt is when it was sent.
 	sentAt  time.Time
 	message Message
-	// rankedAt is when the broker in round.best took first place in a complete ranking, or zero.
+	// rankedAt is when the broker in round.best was ranked first, with all positions gathered, or zero.
 	rankedAt time.Time
 	best     string
 	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
@@ -68,7 +68,7 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	}
 	first := v.round != m.Round || v.positionAt.IsZero() || now.Sub(v.positionAt) > e.positionLifetime()
 	if !first && (v.fenced && !m.Fenced || m.Term < v.term) {
-		return // The message is stale: it shows no fence or a lower term, but fences stay and terms only grow.
+		return // The message is stale. It lacks a known fence or has a lower term, yet fences stay and terms only grow.
 	}
 	if m.Fenced && (!v.fenced || v.round != m.Round) {
 		v.fencedSince = now
@@ -107,9 +107,9 @@ func (e *Elector) renumber(number uint64) {
 	e.round.number, e.round.rankedAt, e.round.passedAt = number, time.Time{}, time.Time{}
 }
 
-// needsFences reports whether an ack quorum below the majority is in use, as far as this broker or
-// another broker in its round knows. Such a round needs fenced positions. A position is fenced if its
-// mirror has recorded on disk that it refuses the old leader.
+// needsFences reports whether this broker, or another broker in its round, knows of an ack quorum
+// below the majority. The round then needs fenced positions. A position is fenced if its mirror has
+// recorded on disk that it refuses the old leader.
 func (e *Elector) needsFences() bool {
 	if n := e.local.SmallestQuorum; 1 < n && n < e.majority() {
 		return true

@@ -13,7 +13,7 @@ import (
 // of the group's checkpoint. Below the floor, an entry remains only if its body is still needed.
 type group struct {
 	id     entry.GroupID
-	known  bool // the log has data of the group; after Forget, a hard state alone does not set this
+	known  bool // the log has data of the group; after Forget, a hard state alone does not count as data
 	floor  entry.Position
 	last   uint64 // index of the last entry; >= floor.Index
 	terms  []termRun

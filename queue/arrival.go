@@ -135,7 +135,8 @@ const RelocationPriority = math.MinInt32
 // copied to its next group. From then on only a consumer with RelocationPriority gets these
 // messages, and none of them expires or is dropped in this group. Without this rule, a message
 // could be dead-lettered in both groups, because a later leader can't tell which messages were
-// copied. For the number, see AppendAbandon. Brokers understand the op from format level 2 on.
+// copied. The last argument identifies the queue as in AppendAbandon. Brokers understand the op from
+// format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }
@@ -227,8 +228,8 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	}
 }
 
-// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. known is
-// false if the publish's sequence number is too old to check.
+// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The second
+// result is false if the publish's sequence number is too old to check.
 func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true

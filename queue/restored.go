@@ -13,12 +13,12 @@ type restoredFields struct {
 	redelivered bool
 }
 
-// AppendRestored appends the delivery count and redelivered flag, taken from a backup, of the message
-// that the caller enqueues next. Length limits never refuse the message, because it was in its queues
-// before. The op needs format level 1 or higher.
+// AppendRestored appends a delivery count and a redelivered flag from a backup. They apply to the
+// message that the caller enqueues next. Length limits never refuse the message, because it was in
+// its queues before. The op needs format level 1 or higher.
 //
-// In a RejectPublishDLX queue, a dropped message (Backlogged.Dropped) again waits to be dead-lettered.
-// In a drop-head queue the message becomes ready, and any excess is dropped again.
+// If the backup marks the message as dropped (Backlogged.Dropped), a RejectPublishDLX queue again
+// holds it for dead-lettering. A drop-head queue makes it ready, and drops any excess again.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
 	deliveries := uint64(of.Deliveries)
 	if of.Dropped {

@@ -50,8 +50,8 @@ var harness = []string{"internal/systemtest", "internal/lint"}
 // testHelpers are packages that only tests may import.
 var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testsupport/testcert", "internal/testsupport/testdns"}
 
-// embedders are the packages that run an in-process broker for the tests of SDK users. All other
-// packages under client/ reach brokers only over the network.
+// embedders are the packages that let SDK users run an in-process broker in their own tests. All
+// other packages under client/ reach brokers only over the network.
 var embedders = []string{"client/mirrormqtest"}
 
 // Pure packages have no I/O, clock, randomness or goroutine of their own. This map lists the imports

@@ -78,8 +78,8 @@ func (s *State) VerifyPassword(name, password string) bool {
 // GuestHasDefaultPassword reports whether the user guest exists and has the well-known password.
 func (s *State) GuestHasDefaultPassword() bool { return s.VerifyPassword(Guest, guestPassword) }
 
-// LockedGuest returns a guest whose hash matches no password. It stands in for a removed guest while
-// there is no other administrator, because the last administrator can't be deleted.
+// LockedGuest returns the user "guest" with a hash that matches no password. It takes the place of a
+// removed "guest" while there is no other administrator, because the last one can't be deleted.
 func LockedGuest() User {
 	return User{Name: Guest, PasswordHash: make([]byte, SHA256.new().Size()), Tags: []string{Administrator}}
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// topicNode is a node of a topic exchange's trie. Each word of a pattern is an edge; *
-// and # have edges of their own. Equivalent patterns share a path. Within a run of * and #, only
-// two things matter: the number of *, and whether there is a #. So "#.*", "*.#" and "#.*.#" are
+// topicNode is a node of a topic exchange's trie. Each word of a pattern is an edge; the wildcards
+// "*" and "#" have edges of their own. Equivalent patterns share a path. In a sequence of wildcards,
+// only two things matter: how many are "*", and whether any is "#". So "#.*", "*.#" and "#.*.#" are
 // equivalent.
 type topicNode struct {
 	leaf

@@ -45,7 +45,8 @@ func (s *Server) federationLinks(onlyDown bool) handler {
 	}
 }
 
-// restartFederationLink ignores the broker in the path, because the link may have changed its broker.
+// restartFederationLink ignores the broker named in the path, because the link may have moved to
+// another broker.
 func (s *Server) restartFederationLink(w http.ResponseWriter, r *http.Request, args []string) {
 	s.restart(w, r, args[0], func(l *httpapi.Link) bool { return isFederation(l) && federationID(l) == args[1] })
 }

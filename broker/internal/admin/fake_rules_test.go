@@ -149,7 +149,7 @@ func (f *fakeSource) MoveMessages(_ context.Context, m messages.Move) (messages.
 // fakeLinks holds the links that the topology plans, and those that the broker runs.
 type fakeLinks struct {
 	planned, running []httpapi.Link
-	restarted        []string // the link's name and the user of each restart
+	restarted        []string // "LINK by USER" for each restart
 }
 
 func (f *fakeLinks) PlannedLinks() []httpapi.Link  { return slices.Clone(f.planned) }

@@ -72,8 +72,8 @@ func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
 	return nil
 }
 
-// basicRecover handles basic.recover, or basic.recover-async if answer is false. It requeues all
-// unacked deliveries.
+// basicRecover handles basic.recover and basic.recover-async; only the former gets a reply. It
+// requeues all unacked deliveries.
 func (ch *channel) basicRecover(requeue, answer bool) error {
 	if !requeue {
 		return amqp.NotImplemented("requeue=false")

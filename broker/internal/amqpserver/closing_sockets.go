@@ -56,7 +56,7 @@ func (s *closingSockets) discard(socket net.Conn) {
 		if _, err := socket.Read(input); err != nil {
 			break
 		}
-		// A client that keeps sending must not take CPU time from open connections.
+		// Wait for a slot, so that a client that keeps sending can't starve open connections of CPU time.
 		slot.Begin()
 		slot.End()
 	}

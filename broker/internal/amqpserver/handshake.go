@@ -112,7 +112,7 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 		if members := state.Members(); members != nil {
 			properties[entry.ClusterIDProperty] = fmt.Sprintf("%016x", members.Cluster)
 		}
-		// Below LinkLevel, queues have no arrivals, so a link's retry could be lost: see appendProducer.
+		// Below LinkLevel, a queue's arrival in a new group is not recorded, so a link's retry could be lost: see appendProducer.
 		if state.FormatLevel() >= topology.LinkLevel {
 			capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
 			capabilities[entry.LinkProducerCapability] = true

@@ -139,7 +139,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 		}
 		for name, address := range got {
 			if _, given := asked[name]; given != (address == "asked "+name) || !given && address != "at "+name {
-				t.Errorf("%s: %s has the address %q, want the given one, or else the stored one", c.what, name, address)
+				t.Errorf("%s: %s has the address %q, want the address passed to Peers, or the stored address if none was passed", c.what, name, address)
 			}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // A broker "misses" another broker if it can't reach that broker. It reports each missed broker to
-// the remaining brokers. If the link between a leader and another broker is cut, the leader thus
-// learns that the other broker is alive, and transfers leadership to a broker that reaches both.
+// the remaining brokers. So if the link between a leader and a broker B is cut, the leader learns
+// that B is alive. It then transfers leadership to a broker that reaches both the leader and B.
 //
 // "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
 // A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
@@ -24,8 +24,8 @@ const (
 	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
 	// broker is down, its clients' unacked deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// meetTime is how long a newly started broker may take to connect to all other brokers. They retry
-	// about once a second. During this time, a missing connection does not indicate a cut link.
+	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
+	// are retried about once a second. During meetTime, a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
 	// missedLifetime is how long a report stays valid. Brokers repeat reports with each heartbeat.
 	missedLifetime = 10 * elect.BeatInterval
@@ -115,7 +115,7 @@ func (c *Cluster) isEstablished(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
-	peer := c.peers.get(name) // Check peer.state too: just after this process was paused, no broker counts as missed.
+	peer := c.peers.get(name) // Check peer.state too, because just after a pause of this process, c.misses is false even for a broker that is away.
 	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
 }
 

@@ -28,10 +28,10 @@ const (
 var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the
-// sender is trusted, is a replacement, or joined under a former member's name. In the last two cases
-// the sender need not be trusted, because its raft id is new. Refusing its messages would also do
-// harm: the sender may already lead the topology. This broker may have been down, and may not know yet
-// that the sender is a member.
+// sender is trusted, is a replacement, or has joined under a former member's name. In the last two
+// cases the sender need not be trusted, because its raft id is new. Refusing its messages would also
+// do harm: the sender may already lead the topology, while this broker has been down and has not yet
+// learned that the sender is a member.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)

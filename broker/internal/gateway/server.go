@@ -70,7 +70,7 @@ type earlyMessage struct {
 }
 
 // NewServer returns a Server that supports neither consumers nor other brokers. The method Handle
-// adds support for consumers, and JoinCluster for other brokers. living returns the reachable
+// adds support for consumers, and JoinCluster for other brokers. The callback returns the reachable
 // brokers that have clients, including this broker. A new leader waits for the sessions of those
 // brokers.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
@@ -96,8 +96,8 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	return srv.loop.Call(f)
 }
 
-// Receive handles a message from a broker's Client. The callback send sends a reply, and returns
-// false if the reply is lost. It must not block.
+// Receive handles a message from a broker's Client. The callback sends a reply, and returns false if
+// the reply is lost. The callback must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
@@ -204,11 +204,11 @@ func (srv *Server) suspend(s *Session) {
 	}
 }
 
-// BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry, so
-// that a leader that is itself cut off dismisses no session. If the lost broker is reachable again
-// after the commit, it keeps its messages. If the commit took longer than SuspectTimeout, several
-// links were broken and the lost broker may be about to reconnect. In that case, the broker may
-// still resume its session within AliveTime.
+// BrokerLost dismisses the session of an unreachable broker. BrokerLost first commits an entry. A
+// leader that is itself cut off can't commit, so it dismisses no session. If the lost broker is
+// reachable again after the commit, that broker keeps its messages. If the commit took longer than
+// SuspectTimeout, several links were broken and the lost broker may be about to reconnect. In that
+// case, the broker may still resume its session within AliveTime.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)

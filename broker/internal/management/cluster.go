@@ -80,7 +80,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 	return g
 }
 
-// lag returns how many entries index is behind target, or 0 if it is ahead.
+// lag returns the number of entries by which an index is behind a target index, or 0 if it is ahead.
 func lag(index, target uint64) uint64 { return target - min(index, target) }
 
 // Cluster implements admin.Source.

@@ -134,7 +134,7 @@ func (s *Source) notServing() error {
 	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
-// Healthy implements admin.Source. So do the methods below and those in the package's other files.
+// Healthy implements admin.Source, as do the methods below and those in the package's other files.
 func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {

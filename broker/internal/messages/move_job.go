@@ -123,7 +123,7 @@ func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (remova
 			code = outcome.Ops[at].Code
 		}
 		switch isFull := code != queue.OK; {
-		case !exists[l.to.ID] || code == queue.NoQueue: // The queue may have been recreated since.
+		case !exists[l.to.ID] || code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
 			j.homeless++
 		case isFull && !diesAgain(l.to):
 			j.refused++

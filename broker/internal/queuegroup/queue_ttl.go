@@ -111,8 +111,8 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 // deleteUnused proposes to delete expired queues. As in RabbitMQ, the queues' messages are deleted too.
 //
 // The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So the
-// deletion takes effect only if the group commits it. A client that tries to use the queue meanwhile
-// learns whether the queue was really deleted, even if the leader changes.
+// deletion takes effect only if the group commits it. If a client tries to use the queue meanwhile,
+// the client learns the true outcome of the deletion, even if the leader changes.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {

@@ -4,8 +4,8 @@ import "github.com/mirrormq/mirrormq/internal/base"
 
 // reads holds read requests until a majority confirms that this broker still leads. This is raft's
 // ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may not know that it has been
-// replaced, and its state may be stale. So a leader must wait before it reports a queue's counts,
-// or reports that a queue does not exist.
+// replaced, and its state may be stale. So a leader must wait for that confirmation before it reports
+// a queue's counts, or reports that a queue does not exist.
 type reads struct {
 	round   uint64 // the number of the latest ReadIndex round
 	waiting []read

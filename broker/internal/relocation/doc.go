@@ -4,8 +4,8 @@
 // Package metadata describes how a queue switches groups. After the switch, the queue's publishers
 // and consumers use the new group. The former group's messages are then carried over in these steps:
 //
-//  1. The former group's leader records in the log that from now on only the new group may
-//     dead-letter or drop ready messages (queue.AppendDepart). Once the clients' consumers have
+//  1. The former group's leader records a departure in the log (queue.AppendDepart). From then on,
+//     only the new group may dead-letter or drop ready messages. Once the clients' consumers have
 //     left, the leader attaches its own consumer, which is called a carrier.
 //  2. The carrier enqueues each delivered message in the new group, with the same id
 //     (queue.AppendRelocated). It then settles the message in the former group.

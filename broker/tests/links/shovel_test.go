@@ -22,7 +22,7 @@ import (
 type shovelRig struct {
 	bt.Client
 	broker *broker.Broker
-	as     string // the login that puts the shovel
+	as     string // the login that is used to create or replace the shovel
 }
 
 func newShovelRig(t *testing.T, change ...func(*broker.Config)) *shovelRig {
@@ -47,7 +47,7 @@ func (r *shovelRig) put(keys string, args ...any) {
 	bt.Request(r.T, r.broker, r.as, http.MethodPut, "parameters/shovel/%2F/s", `{"value":{"reconnect-delay":0.1,`+keys+"}}", 201, 204)
 }
 
-// await waits until the shovel has the state, and a reason that contains the text.
+// await waits until the shovel reports the given state, with a reason that contains the given text.
 func (r *shovelRig) await(state, reason string) (link httpapi.Link) {
 	r.T.Helper()
 	defer func() {
@@ -115,7 +115,7 @@ func TestAShovelKeepsPropertiesAndHeaders(t *testing.T) {
 	if got, want := fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", sent); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	bt.AwaitEmpty(t, r.broker, "in") // CC would have sent the message back.
+	bt.AwaitEmpty(t, r.broker, "in") // If the shovel had kept the CC header, the message would be back in "in".
 }
 
 func TestAShovelPassesHeadersThatItsLibraryCannotDecode(t *testing.T) {

@@ -94,7 +94,7 @@ func dial(c *cli.Context, url string) (*session, error) {
 	}
 	if err != nil {
 		var inURL *neturl.Error
-		if errors.As(err, &inURL) { // A URL error would reveal the password.
+		if errors.As(err, &inURL) { // Replace this error, because it quotes the URL with its password.
 			err = errors.New("it can't be read; in a password write %2F for a /, %40 for an @")
 		}
 		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--url: %w", err)

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// replacements lists RabbitMQ's commands that have no meaning for MirrorMQ, or another form. Each
-// of them fails with one line that says what to do instead.
+// replacements lists the RabbitMQ commands that have no meaning for MirrorMQ, or whose task is done
+// in another way. Each of them fails with one line that says what to do instead.
 var replacements = []struct{ commands, instead string }{
 	{"reset force_reset", "stop the broker and empty its data directory; take it out of a cluster first, with mirrormq remove BROKER"},
 	{"forget_cluster_node", "run mirrormq remove BROKER"},

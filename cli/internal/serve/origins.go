@@ -40,7 +40,7 @@ func variablesOf(c *cli.Context) origins {
 
 func (o origins) add(flag, value, from string) {
 	o.flags[flag] = from
-	if filepath.IsAbs(value) && flag != "data" && flag != "default-vhost" { // Errors about --data name the flag, and a vhost is no file.
+	if filepath.IsAbs(value) && flag != "data" && flag != "default-vhost" { // Errors about --data are found by the flag's name, and a vhost only looks like a path.
 		o.files[value] = from
 	}
 }

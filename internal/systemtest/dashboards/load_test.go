@@ -129,7 +129,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// consume acks deliveries. If twice is set, it first requeues each message once.
+// consume acks deliveries. If the last argument is true, it first requeues each message once.
 func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 	for d := range deliveries {
 		c.count("delivered", 1)

@@ -82,13 +82,14 @@ func survivesACrashAndVerifiesCertificates(t *testing.T, dir, script string) {
 	checkNothingIsMissing(t, p)
 }
 
-// checkNothingIsMissing checks that the program goes on, skips no order, and receives each confirmed one.
+// checkNothingIsMissing checks that the program keeps publishing, skips no order number, and receives
+// each order that was confirmed.
 func checkNothingIsMissing(t *testing.T, p *process) {
 	t.Helper()
 	p.awaitConfirms(2)
 	confirmed := p.orders("confirmed")
 	last := confirmed[len(confirmed)-1]
-	// A queue keeps its order, so all earlier messages arrive before the last one.
+	// A queue is first-in, first-out, so all earlier messages arrive before the last one.
 	p.await("the delivery of the last confirmed order", func() bool { return slices.Contains(p.orders("received"), last) })
 	received := p.orders("received")
 	for i, number := range confirmed {
@@ -111,8 +112,8 @@ func checkConsumerAcks(t *testing.T, b *broker, p *process) {
 	if len(consumers) != 1 || !consumers[0].AckRequired {
 		t.Fatalf("the consumers are %+v, want one that must ack", consumers)
 	}
-	// The program received the two held orders and one more at least a second ago. Only the newest
-	// order and the next one may still lack their acks.
+	// At least a second ago, the program received the two held orders and one further order. Only the
+	// newest order and the next one may still lack their acks.
 	var queue struct{ Messages *int }
 	must(t, json.NewDecoder(b.request(http.MethodGet, "/api/queues/%2F/orders", "").Body).Decode(&queue))
 	if queue.Messages == nil {

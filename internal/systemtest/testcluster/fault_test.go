@@ -121,7 +121,7 @@ func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	n := 0
 	for _, p := range after[:len(after)-len(before)] {
 		if p.Group != q.Group || p.From != leader.Name || p.Reason == "balanced" {
-			continue // The broker was no longer the leader when the fault struck, or leads again.
+			continue // The fault's target was no longer the leader when the fault struck, or it leads again.
 		}
 		r.t.Log(&p)
 		r.must(p.check(living))
