@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A broker is admitted to the cluster but never starts. Other brokers can still be removed. The last
-// remaining broker has all data when it restarts with its old flags.
+// A broker is admitted to the cluster but never starts. This does not prevent the removal of other
+// brokers. The last remaining broker has all data when it restarts with its old flags.
 func TestClusterShrinksToOneDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)

@@ -130,7 +130,7 @@ func (b *simBroker) crash() {
 	b.end()
 }
 
-// end ends the process and notifies the brokers that can detect it.
+// end ends the process and notifies the brokers that can detect the exit.
 func (b *simBroker) end() {
 	s, p := b.s, b.process
 	p.die()

@@ -14,15 +14,15 @@ const (
 // The gap between beats is measured over all leaders that this broker has heard.
 type adaptiveTimeout struct{ longestGap time.Duration }
 
-// observe records the gap between two signs of life. The parameter most caps the gap, so that one
-// pause of the leader does not inflate later timeouts too much.
+// observe records the gap between two signs of life. The gap is capped at the second argument, so
+// that one pause of the leader does not inflate later timeouts too much.
 func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	gap = min(max(gap, 0), most)
 	p.longestGap = max(gap, p.longestGap-time.Duration(float64(p.longestGap)*gap.Seconds()/gapMemory.Seconds()))
 }
 
-// scale stretches d, which is a wait within an election round. It uses the same factor as the method
-// adapt uses for the timeout. When beats are late, the answers in a round are late too.
+// scale stretches d, which is a wait within an election round, by the same factor by which p.adapt
+// stretches the timeout. When beats are late, the answers in a round are late too.
 func (p *adaptiveTimeout) scale(d, timeout time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(p.adapt(timeout)) / float64(timeout))
 }

@@ -11,7 +11,7 @@ const maxSequence = 1<<63 - 1
 
 // dedupWindow records which of a producer's last ProducerWindow sequences were enqueued. It is a
 // bitmap that starts at the oldest missing sequence. So it takes almost no memory if sequences
-// arrive in order, and at most 1 KiB.
+// arrive in order, and it never takes more than about 1 KiB.
 //
 // The last word of the bitmap holds the bit of the highest sequence. A sequence that lies before the
 // bitmap's first word was enqueued if and only if it is at least dedupWindow.first.

@@ -94,7 +94,7 @@ func TestADedupWindowMatchesAMap(t *testing.T) {
 				}
 				for seq := w.highest - min(w.highest-1, ProducerWindow-1); seq <= w.highest; seq++ {
 					if w.below(seq) || w.has(seq) != seen[seq] {
-						t.Fatalf("sequence %d: want it inside the window and has = %v; window %+v", seq, seen[seq], w)
+						t.Fatalf("sequence %d: want it inside the window, with w.has returning %v; window %+v", seq, seen[seq], w)
 					}
 				}
 				if w.highest > ProducerWindow && !w.below(w.highest-ProducerWindow) {

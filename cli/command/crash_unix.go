@@ -21,7 +21,7 @@ func abortOnCrash() {
 	debug.SetTraceback("crash")
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_CORE, &limit) == nil {
-		limit.Cur = min(limit.Max, 1)                      // Use 1, because with a limit of 0 Linux still pipes the dump to a collector.
+		limit.Cur = min(limit.Max, 1)                      // A limit of 1 prevents the dump. With 0, Linux still pipes the dump to a collector.
 		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &limit) // This cannot fail: any value up to Max is allowed.
 	}
 }

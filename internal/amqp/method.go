@@ -23,7 +23,7 @@ type Method interface {
 	// Parse decodes the arguments, which must take up all of b. Any error is an *Error.
 	Parse(b []byte) error
 	// Append appends the encoded arguments.
-	// REQUIRES: short strings have at most 255 bytes, and AppendTable accepts all tables.
+	// REQUIRES: no short string exceeds 255 bytes, and every table can be encoded by AppendTable.
 	Append(dst []byte) []byte
 }
 

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 
 const patience = 60 * time.Second
 
-// happening records one call of a handler.
+// A happening is the record of one call of a handler.
 type happening struct {
 	what    string
 	class   Class

@@ -106,9 +106,9 @@ func (l *stoppingLogger) Debugf(format string, args ...any) {
 	}
 }
 
-// leaveDeadRoute opens a route connection to b's server in the name of the server with the given id.
-// It makes b's server close the connection between checking and registering it. nats-server 2.15
-// holds no lock between those steps.
+// leaveDeadRoute opens a route connection to b's server, posing as the server with the given id. It
+// makes b's server close the connection after checking the connection but before registering it.
+// nats-server 2.15 holds no lock between those steps.
 func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < patience; {
@@ -241,8 +241,8 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 	}
 }
 
-// A redial closes connections, so a single check for forgotten peers must not trigger a redial. The
-// NATS server itself soon dials a broker that has become reachable again.
+// A redial closes connections, so one check for forgotten peers (reachable brokers without a route)
+// must not trigger a redial. The NATS server itself soon dials a broker that is reachable again.
 func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)

@@ -22,8 +22,8 @@ type item struct {
 }
 
 // writer publishes the messages of one traffic class on its own goroutine. A publish may block on the
-// embedded server, but Send and SendLink must never block. Control frames overtake data, so that a
-// full link does not delay credit for the other direction.
+// embedded server, but Send and SendLink must never block. Control frames overtake data. Otherwise a
+// link that is full in one direction would delay the credit that the other direction needs to send.
 type writer struct {
 	publish func(item)
 	flush   func() // called after each burst of publishes

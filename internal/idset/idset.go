@@ -72,7 +72,7 @@ func (s *Set) Add(id entry.MessageID) {
 // resulting ranges don't depend on the block boundaries. That matters because checkpoints contain
 // the ranges.
 func (s *Set) insert(id entry.MessageID) {
-	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with id.
+	if len(s.earlier) == 0 || !s.Has(id) { // The id may already be there, at the start of the next block.
 		s.block(s.smallBlock(max(id, 1) - 1)).add(id)
 	}
 }

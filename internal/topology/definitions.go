@@ -2,8 +2,8 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/varint"
 
-// Definitions returns the hash of the last definitions file that a broker applied at startup, or
-// "".
+// Definitions returns the hash of the last definitions file that a broker applied at startup. It
+// returns "" if no hash was recorded.
 func (s *State) Definitions() string { return s.definitions }
 
 type noteDefinitions struct{ hash string }

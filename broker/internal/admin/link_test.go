@@ -103,7 +103,7 @@ func TestMetricsShowLinks(t *testing.T) {
 		`mirrormq_link_messages_total{kind="shovel",name="up",upstream="",vhost="/"} 7`,
 	} {
 		if !strings.Contains(got, want+"\n") {
-			t.Errorf("the metrics lack the line %s, want it", want)
+			t.Errorf("the metrics lack the expected line %s", want)
 		}
 	}
 }

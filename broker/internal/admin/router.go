@@ -165,7 +165,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// only wraps the handler h, so that h requires a further right in addition to the route's right.
+// Server.only wraps the handler h, so that h requires a further right in addition to the route's right.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {
@@ -205,7 +205,7 @@ func (t *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// find returns the route of a request's path and its variable segments, or nil if no route matches.
+// find returns a request's route and the variable segments of its path, or nil if no route matches.
 func (t *router) find(r *http.Request) (*route, []string) {
 	path := strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix)
 	// A trailing slash is ignored: "/api/connections/" returns the list, as in RabbitMQ.

@@ -35,7 +35,7 @@ var tagsOf = [...][]string{
 
 // viewer is the user who makes a request.
 type viewer struct {
-	name   string // "" for the local operator, who has a token instead of a user
+	name   string // "" for the local operator, who authenticates with a token and has no user name
 	tags   []string
 	source Source
 }

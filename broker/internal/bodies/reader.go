@@ -18,8 +18,8 @@ import (
 // largeBuffer is the size above which a buffer is reused for large messages only.
 const largeBuffer = 2 * raftgroup.MaxBatchBytes
 
-// smallBuffers and largeBuffers hold the buffers of idle readers. A large message is read several
-// times for a slow client. Without a pool, each read would leave a large buffer as garbage.
+// smallBuffers and largeBuffers hold the buffers of idle readers. If a client is slow, the broker
+// reads a large message several times. Without a pool, each read would leave a large buffer as garbage.
 var smallBuffers, largeBuffers sync.Pool
 
 func buffersFor(size int) *sync.Pool {

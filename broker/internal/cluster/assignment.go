@@ -14,10 +14,10 @@ const localAdvantage = 4
 // MostUneven is the largest difference between the groups' queue counts that localAdvantage can cause.
 const MostUneven = localAdvantage + 1
 
-// ChooseGroup returns the group for a new queue according to the queue's locator, which may be nil.
-// Ties go to the lowest group id. Only groups that have had a leader are considered; if no group has
-// had a leader, all groups are considered. The two callbacks describe a group: whether it has had a
-// leader, and how many queues it holds.
+// ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its
+// leader, such as "client-local", and may be nil. Ties go to the lowest group id. Only groups that
+// have had a leader are considered; if no group has had a leader, all groups are considered. The two
+// callbacks describe a group: whether it has had a leader, and how many queues it holds.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
 	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {

@@ -88,8 +88,8 @@ type Cluster struct {
 	mu struct {
 		sync.Mutex
 		promotions *elect.History
-		// refusals records the gateways that missed a message from a leader. It maps the gateway's broker
-		// and the group to the leader's term.
+		// refusals records the gateways that missed a message from a leader. The keys are the gateway's
+		// broker and then the group. The value is the leader's term.
 		refusals map[string]map[entry.GroupID]uint64
 		// mismatches holds the brokers for which a different release, --copies or --groups was already logged.
 		mismatches map[string]bool

@@ -18,11 +18,11 @@
 //  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
 //     the log to the broker. If the start of the log has been deleted, package snapshot sends a
 //     checkpoint first.
-//  4. Once the learner has caught up, the leader makes it a voter and removes any member that
-//     loses its copy. The leader then reports the group as rebalanced, and step 2 is repeated for
-//     the next group.
+//  4. Once the learner has caught up, the leader makes it a voter and removes any member that is no
+//     longer in the placement. The leader then reports the group as rebalanced, and step 2 is
+//     repeated for the next group.
 //
-// A broker that drains or leaves gives up its copies by the same steps (leave.go).
+// When a broker is draining or leaving, it gives up its copies by the same steps (leave.go).
 //
 // # Who decides which broker leads?
 //
@@ -53,8 +53,8 @@
 // can't reach the other, and the other brokers relay the report (missed.go). Both ends transfer
 // leadership of their groups to a broker that all brokers can reach. This happens before the ends
 // consider each other down, so their clients' unacked deliveries are not requeued. An in-memory queue
-// can't move to another broker. So if it is at one end, clients at the other end can reach it again
-// only when the link is back.
+// can't move to another broker. So if such a queue is at one end, clients at the other end can't reach
+// the queue until the link is back.
 //
 // # How does a replaced broker get its data?
 //

@@ -16,7 +16,7 @@ func (c *Client) channel(id queue.ChannelID) *channel {
 	return ch
 }
 
-// Client.delivered records a delivery as unacked. got is true if the delivery answers basic.get.
+// Client.delivered records a delivery as unacked. The flag is true if the delivery answers basic.get.
 // REQUIRES: mu held.
 func (c *Client) delivered(d *queue.Delivery, got bool) {
 	ch := c.channel(d.Channel)

@@ -24,8 +24,8 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 	u.Tick()
 }
 
-// answerCheck answers the Client's last call, which asks whether the session has survived a pause of
-// the process. The helper then verifies the ownership of a delivery from before the pause.
+// answerCheck answers the Client's last call. That call asks whether the session has survived a pause
+// of the process. The helper then verifies the ownership of a delivery from before the pause.
 func (u *clientUnderTest) answerCheck(want Ownership) {
 	u.t.Helper()
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall})

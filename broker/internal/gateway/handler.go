@@ -7,8 +7,8 @@ import "github.com/mirrormq/mirrormq/internal/entry"
 type Handler interface {
 	// Serve handles a message of a session.
 	Serve(*Session, *Message)
-	// NoteSettled removes the messages that a submission settles from their channels. It is called
-	// before the loop gets the submission.
+	// NoteSettled finds the messages that a submission settles, and removes them from their channels. It
+	// is called before the loop gets the submission.
 	NoteSettled(*Session, *Message)
 	// AwaitRequeued pauses the consumers whose messages are requeued by a submission, until the
 	// requeue is applied. It is called once the loop has the submission.
@@ -31,8 +31,8 @@ type Handler interface {
 	// MayBeReassigned reports whether an earlier leader may have dismissed a session and delivered
 	// its messages to other consumers.
 	MayBeReassigned(entry.SessionID) bool
-	// PrepareDispatch is called once the Server waits for no more sessions. It submits the ops that
-	// must precede the first delivery, and reports whether they are committed.
+	// PrepareDispatch is called once the Server has stopped waiting for sessions. It submits the ops
+	// that must precede the first delivery, and reports whether they are committed.
 	PrepareDispatch() bool
 }
 

@@ -12,7 +12,7 @@ import (
 // amqp091-go closes the connection when a message has a header that the library can't decode. One such
 // message would stop a link for good. So an End wraps these headers into a byte array as they arrive,
 // and unwraps them as they leave. The library refuses the field type L, which some clients use for
-// 64-bit integers, and it limits tables and arrays.
+// 64-bit integers. It also limits the depth and the number of fields of tables and arrays.
 const (
 	maxLibraryDepth  = 30
 	maxLibraryFields = 8000
@@ -20,7 +20,7 @@ const (
 	frameHead = 7 // type, channel and size
 	// contentHead is the frame's head, followed by the class, the weight and the size of the body.
 	contentHead = frameHead + 12
-	// maxHeaderFrame is above the frame size of every broker. The library refuses larger frames itself.
+	// maxHeaderFrame exceeds any broker's maximum frame size. The library itself refuses larger frames.
 	maxHeaderFrame = 16 << 20
 )
 
@@ -37,12 +37,13 @@ func unreadableHeaders(amqp.RawTable) []byte {
 // headerWrapper is a socket for amqp091-go.
 type headerWrapper struct {
 	*socket
-	// frameMax is the library's limit, or 0. A broker exceeds it when it adds a header to a full frame.
+	// frameMax is the library's limit on the frame size, or 0. A broker exceeds this limit when it adds a
+	// header to a frame that is already full.
 	frameMax atomic.Int64
 
 	// The library's reader owns these fields.
 	frame   []byte // the current frame's head, or a whole content header
-	unread  []byte // the end of frame
+	unread  []byte // the rest of the frame, which the library has not read yet
 	payload int    // bytes of the current frame that are still in the socket
 
 	// The library writes under a lock of its own, which guards these fields.
@@ -145,8 +146,8 @@ func (w *headerWrapper) advance(p []byte) (ready, rest []byte) {
 	return ready, p[n:]
 }
 
-// changeHeaders returns a content header frame with the table that change returns. If that is nil, the
-// result is the frame itself.
+// changeHeaders returns a content header frame whose table is replaced by the result of the given
+// function. If the function returns nil, changeHeaders returns the frame unchanged.
 func changeHeaders(frame []byte, change func(amqp.RawTable) []byte) []byte {
 	old, ok := amqp.RawProperties(frame[contentHead:]).Headers()
 	if !ok || len(old) == 0 {
@@ -195,8 +196,8 @@ func wrapHeaders(table amqp.RawTable) []byte {
 	return append(binary.BigEndian.AppendUint32(kept, uint32(len(wrapped))), wrapped...)
 }
 
-// unwrapHeaders returns nil if the table has no wrapped headers. It drops a wrapped header that the link
-// has set itself, or that would have instructed the destination.
+// unwrapHeaders returns nil if the table has no wrapped headers. It drops a wrapped header if the link
+// has set a header of the same name, or if the destination would act on that header, as it does on CC.
 func unwrapHeaders(table amqp.RawTable) []byte {
 	wrapped, ok := table.Lookup(wrappedHeader)
 	if !ok {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxWindow bounds the messages that await their confirms, and maxBatch those of one write.
+	// maxWindow limits how many messages may await their confirms. maxBatch limits the messages per write.
 	maxWindow = 2048
 	maxBatch  = 256
 	// After a refusal the pump pauses. The pause doubles from minPause to maxPause while refusals repeat.
@@ -28,7 +28,7 @@ type message struct {
 	size     int
 	out      Outgoing
 	original any          // the message of an AMQP 1.0 source, or nil
-	dropped  bool         // by Pump.Rewrite
+	dropped  bool         // true if Pump.Rewrite has dropped the message
 	confirm  confirmation // nil if the message is not published
 	returned bool
 	unfit    string // why the destination can never take the message, or ""
@@ -95,19 +95,21 @@ type destination interface {
 	takeReturns([]*message) (reason string, err error)
 	failed() <-chan struct{}
 	failure() error
-	// mayRefuse reports whether a message could cause a refusal that no earlier message has ruled out. The
-	// pump first awaits the earlier confirms: a refusal would lose them, and those messages would pass twice.
+	// mayRefuse reports whether a message could cause a refusal that no earlier message has ruled out. If
+	// so, the pump first awaits the confirms of the earlier messages. A refusal would lose those confirms,
+	// and the pump would then pass the earlier messages a second time.
 	mayRefuse(*message) bool
 	// refusal returns the broker's reason if the failure concerns only one message, or "".
 	refusal() string
-	// reopen ends such a failure. It reports whether publish now avoids the refusal.
+	// reopen recovers from a failure that concerns only one message. It reports whether the method
+	// publish now avoids the refusal.
 	reopen() (adapted bool, err error)
 	// abort closes the socket.
 	abort()
 }
 
-// transfer is the state of one run of a pump. One goroutine owns it. A message passes through incoming,
-// flight and acks; a message that must wait goes to refused, and from there to flight.
+// transfer is the state of one run of a pump. One goroutine owns it. A message passes through
+// t.incoming, t.flight and t.acks. A message that must wait goes to t.refused, and then to t.flight.
 type transfer struct {
 	*Pump
 	attempt *Attempt
@@ -118,14 +120,15 @@ type transfer struct {
 	credit     int             // the consumer's prefetch count
 	cancelling bool
 	flight     []*message // in the order of publishing
-	refused    []*message // Invariant: older than all in incoming, and newer than all in flight, unless set aside.
+	refused    []*message // Invariant: older than all of t.incoming and newer than all of t.flight, unless they were set aside.
 	alone      *message   // the last published message, if no other was in flight
 	aside      aside
 	acks       []ack // not yet sent
-	settled    int   // messages that acks stands for
+	settled    int   // the number of messages that t.acks covers
 
-	// window bounds flight. It starts at 1, and grows with each confirm. So if one message makes the
-	// destination close the channel, the next attempts don't pass the messages before it again and again.
+	// window limits the length of t.flight. It starts at 1, and grows with each confirm. The slow start
+	// helps if one message makes the destination close the channel: the next attempts then don't pass
+	// the preceding messages again and again.
 	window      int
 	lastRefusal time.Time
 	pause       time.Duration // 0 unless the last answer was a refusal
@@ -173,7 +176,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 		return atSource(cmp.Or(t.from.failure(), t.from.cancelled()))
 	}
 	if t.Limit > 0 && t.aside.count > 0 {
-		return errors.New(t.aside.reason) // Another consumer would take newer messages in their place.
+		return errors.New(t.aside.reason) // Another consumer would take newer messages instead of those set aside.
 	}
 	return nil
 }

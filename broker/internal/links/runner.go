@@ -32,7 +32,7 @@ var localPort = regexp.MustCompile(`:\d+->`)
 // while the broker holds its lease.
 type runner struct {
 	*planned
-	number  uint64 // of the assignment
+	number  uint64 // the assignment's number
 	config  *Config
 	logger  *slog.Logger
 	attempt atomic.Pointer[Attempt] // the latest attempt, which holds the status
@@ -42,10 +42,10 @@ type runner struct {
 	done         chan struct{} // closed when the goroutine has ended; nil before the first start
 	stopping     bool
 	sampled      time.Time
-	passedBefore uint64 // the count of messages at the time in the field sampled
+	passedBefore uint64 // how many messages had passed at the time r.sampled
 
 	// The link's goroutine owns these fields.
-	logged           string // the last error in the log, until the link has worked
+	logged           string // the last error that was logged; cleared once the link has worked
 	announced        atomic.Bool
 	finished, gaveUp bool
 	kept             any // see Attempt.kept
@@ -71,7 +71,8 @@ func (r *runner) matches(p *planned, number uint64) bool {
 // idle reports whether the runner has no goroutine.
 func (r *runner) idle() bool { return r.done == nil || base.IsClosed(r.done) }
 
-// start runs the link until held ends or stop is called, and then calls ended. REQUIRES: r.idle().
+// start runs the link until the given context ends or r.stop is called, and then calls the callback.
+// REQUIRES: r.idle().
 func (r *runner) start(held context.Context, ended func()) {
 	ctx, cancel := context.WithCancel(held)
 	done := make(chan struct{})
@@ -136,8 +137,8 @@ func (r *runner) announce() {
 	}
 }
 
-// try makes one attempt. It turns a panic into an error. Otherwise the link would move from broker to
-// broker, and would stop each of them.
+// try makes one attempt. It turns a panic into an error. Otherwise the panic would crash this broker,
+// and the link would move to the next broker and crash that one too.
 func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -152,8 +153,8 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 	return r.Run(ctx, a)
 }
 
-// fail records the error of the latest attempt. It logs the error unless the log has it already and
-// the link has not worked since.
+// fail records the error of the latest attempt, and logs it. A repeat of the last logged error is
+// logged only if the link has worked in between.
 func (r *runner) fail(err error, passedBefore uint64) {
 	a, now := r.attempt.Load(), time.Now()
 	was := a.status()
@@ -174,7 +175,7 @@ func (r *runner) fail(err error, passedBefore uint64) {
 }
 
 // deleteParameter deletes the parameter of a finished link. It tries at least once, even if ctx has
-// ended, because the next broker would run the link again.
+// ended. If the parameter stayed, the next broker would run the link again.
 func (r *runner) deleteParameter(ctx context.Context) {
 	for {
 		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)

@@ -114,8 +114,8 @@ func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	})
 }
 
-// describeWith is like describe, but gets the counts from count. It calls count once per group,
-// concurrently.
+// describeWith is like describe, but gets the counts from the given function. It calls that function
+// once per group, concurrently.
 func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []httpapi.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.

@@ -8,13 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// AwaitNext waits until this broker has applied an entry above the given topology.State.Applied.
+// AwaitNext waits until this broker's topology.State.Applied is greater than the given index.
 func (m *Store) AwaitNext(ctx context.Context, applied uint64) error {
 	return m.replica.await(ctx, applied+1)
 }
 
-// AwaitDemand is like gateway.Client.AwaitDemand, but follows the queue to another group. A queue that
-// does not exist has no demand.
+// AwaitDemand is like gateway.Client.AwaitDemand, but follows the queue to another group. If the queue
+// does not exist, the demand is reported as false.
 func (m *Store) AwaitDemand(ctx context.Context, vhost, name string, known bool) (bool, error) {
 	var q *topology.Queue
 	var applied uint64

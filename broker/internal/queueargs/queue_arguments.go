@@ -62,8 +62,8 @@ func LeaderLocator(q *topology.Queue) any {
 }
 
 // DeadLetterExchange returns the exchange that q's dead letters are published to, and their routing
-// key. keyed is false if the dead letters keep their own routing keys. ok is false if q has no
-// dead-letter exchange.
+// key. The result "keyed" is false if the dead letters keep their own routing keys. The result "ok"
+// is false if q has no dead-letter exchange.
 func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool) {
 	exchange, ok = q.Argument("x-dead-letter-exchange").(string)
 	key, keyed = q.Argument("x-dead-letter-routing-key").(string)

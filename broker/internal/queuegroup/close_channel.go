@@ -35,9 +35,9 @@ func (g *Group) finishClosing() {
 }
 
 // Release removes the channels and consumers of a gateway whose broker is gone. One log entry both
-// requeues their messages and removes the gateway's session from the log. So if another consumer gets
-// one of the messages, that entry is committed, and every later leader knows that the session was
-// dropped.
+// requeues their messages and removes the gateway's session from the log. Another consumer gets one
+// of these messages only after that entry is committed. From then on, every later leader knows that
+// the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {

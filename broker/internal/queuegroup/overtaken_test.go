@@ -2,8 +2,9 @@ package queuegroup
 
 import "testing"
 
-// Regression: a leader was killed while a message was in flight to one consumer and a later message
-// had reached another. The second consumer then got the earlier message without the redelivered flag.
+// Regression: a leader was killed while a message was in flight to one consumer, and a later message
+// had already reached a second consumer. The second consumer then got the earlier message without the
+// redelivered flag.
 func TestDeliveryLostWithLeaderIsMarkedRedelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}

@@ -66,9 +66,9 @@ func (l *Loop) setLinger(s *Submission) {
 	}
 }
 
-// lingers reports whether the pending submissions can wait for further submissions. Acks can wait,
-// because no client waits for them, and an ack frees its share of the consumer's prefetch limit as
-// soon as it arrives. With a commit delay, publishes that closely follow the last entry can wait too.
+// lingers reports whether the pending submissions can wait for further submissions. Acks can wait:
+// no client waits for them, and a message stops counting toward the consumer's prefetch limit as soon
+// as its ack arrives. With a commit delay, publishes that closely follow the last entry can wait too.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
 	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)

@@ -43,7 +43,7 @@ func TestWeakConfirmsGoOutBeforeTheCommitAndStrongOnesAfter(t *testing.T) {
 	u.expect("4 done")
 	u.submit(7, atAll, false)
 	u.consensus.commit, u.consensus.confirms[atAll] = 7, 7
-	u.expect("7 done") // This is confirmed at once, since all copies have the entry when it is committed.
+	u.expect("7 done") // Submission 7 is confirmed at once, since all copies have its entry at the commit.
 }
 
 func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {

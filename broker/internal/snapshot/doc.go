@@ -2,8 +2,8 @@
 // raft's InstallSnapshot, and also sends the bodies of the messages that are still in queues.
 //
 // A checkpoint holds a group's state: its members and, for each message, a reference to the log
-// entry with the body. A mirror therefore needs both the checkpoint and the earlier entries that it
-// refers to, which are called live entries. The raft part of a transfer is in replicate/install.go.
+// entry with the body. A mirror therefore needs both the checkpoint and these earlier entries, which
+// are called live entries. The raft part of a transfer is in replicate/install.go.
 //
 //	leader                                         mirror
 //	1  Transfers.Tick: raft says that a mirror

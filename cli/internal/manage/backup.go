@@ -193,8 +193,8 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 // errSilence is returned when a stream has been idle for too long.
 var errSilence = errors.New("no data was transferred")
 
-// withIdleTimeout returns a context that ends after --timeout of inactivity. Call moved to report
-// activity, and stop to cancel the context.
+// withIdleTimeout returns a context that ends after --timeout of inactivity. It also returns two
+// functions: the first reports activity, and the second cancels the context.
 func withIdleTimeout(c *cli.Context) (ctx context.Context, moved, stop func()) {
 	silence := c.Duration("timeout")
 	ctx, cancel := context.WithCancelCause(c.Context)

@@ -30,9 +30,9 @@ type action func(ctx context.Context, x *ctl, args []string) error
 type need int
 
 const (
-	connected   need = iota // it finds the broker
-	awaited                 // it waits for the broker to start
-	unconnected             // nothing: ctl.api is nil until the action calls ctl.connect
+	connected   need = iota // Run finds the broker
+	awaited                 // Run waits for the broker to start
+	unconnected             // Run does nothing: ctl.api is nil until the action calls ctl.connect
 )
 
 // commandsOf returns a tool's commands in the order of its help text, or nil for an unknown tool.

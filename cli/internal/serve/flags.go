@@ -82,7 +82,7 @@ func serveFlags() []cli.Flag {
 		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
 		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
-		duration("publish-timeout", 30*time.Second, "nack a publish if no leader completes it or any earlier publish within `TIME`"),
+		duration("publish-timeout", 30*time.Second, "nack a publish if, within `TIME`, no leader completes either that publish or an earlier one"),
 	}
 	flags = append(flags, seedFlags()...)
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
@@ -139,8 +139,8 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	return config, file, nil
 }
 
-// flagsConfig converts the flags to a configuration. The error lists every flag whose value is
-// invalid regardless of the other flags.
+// flagsConfig converts the flags to a configuration. It checks each value on its own, not in
+// combination with other flags. The error lists every flag that fails this check.
 func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var errs []error
 	refuse := func(err error) { errs = append(errs, err) }
@@ -268,7 +268,7 @@ func parseWatermark(s string, total int64) (int64, error) {
 		}
 		return int64(share * float64(total)), nil
 	}
-	// If the user writes the share 4 instead of 0.4, the limit must not become 4 bytes.
+	// A user may write 4 when meaning the share 0.4. The limit must not become 4 bytes then.
 	n, err := bytesize.Parse(s)
 	if err != nil || n < minWatermark {
 		return 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)

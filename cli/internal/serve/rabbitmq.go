@@ -13,8 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 )
 
-// readRabbitMQ sets the flags that are still unset from the configuration that --rabbitmq-config
-// names. It returns the settings that have no effect, or an error if any of them is about security.
+// readRabbitMQ reads the configuration that --rabbitmq-config names, and uses it to set the flags that
+// are still unset. It returns the settings that have no effect, or an error if any of those settings
+// is about security.
 func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
 	dir := c.String("rabbitmq-config")
 	if dir == "" {
