@@ -131,7 +131,8 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 	}
 }
 
-// If a handler hangs, its tag stays unsettled. The set of settled tags then needs only one more range.
+// If a handler hangs, its tag stays unsettled. The consecutive tags that are settled after it are
+// stored as a single range, however many there are.
 func TestTagRangesAgreeWithSet(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

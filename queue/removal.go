@@ -66,7 +66,7 @@ func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 }
 
 // removalCause reports whether the replicated state requires the removal of a message, and why.
-// It does if the message was dropped for the length limit, or was requeued too often.
+// A message must be removed if it was dropped for the length limit, or was requeued too often.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
@@ -74,8 +74,8 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit && !q.departed
 }
 
-// removeByCount removes each message in a range that has no owner and for which removalCause
-// reports a cause. Its cost is linear in the number of messages in the range.
+// removeByCount removes a message in the range if the message has no owner and removalCause
+// reports a cause for it. The cost is linear in the number of messages in the range.
 func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 	dq.state.messages.each(uint64(in.First), func(id uint64, r record) bool {
 		if id > uint64(in.Last) {

@@ -231,8 +231,8 @@ func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
 // readName reads one part of a producer's key.
 func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
-// readTable decodes the output of tableImage.append into an empty table. It rejects a key for which
-// the function known returns false.
+// readTable decodes the output of tableImage.append into an empty table. It rejects a key if
+// known(key) is false.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)

@@ -178,7 +178,7 @@ func TestALogThatReturnsAnotherEntryFailsTheGroup(t *testing.T) {
 	}
 }
 
-// follower returns a member of a group of three that has applied one entry from leader 2.
+// follower returns a member of a group of three. The member has applied one entry from leader 2.
 func follower(t *testing.T) *member {
 	t.Helper()
 	m := newMember(Config{ID: 1, Voters: []uint64{1, 2, 3}})

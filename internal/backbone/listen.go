@@ -38,8 +38,8 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 	}
 }
 
-// Awaits reports whether a broker waits and retries after it has failed with err to listen on the
-// given address.
+// Awaits reports whether a broker waits and retries if listening on the given address fails with
+// err.
 func Awaits(address string, err error) bool {
 	host, _, _ := net.SplitHostPort(address)
 	var unresolved *net.DNSError

@@ -12,7 +12,7 @@ import (
 type User struct {
 	Name string
 	// PasswordHash is a salt, followed by the hash of salt and password. RabbitMQ's definitions files
-	// store this value in base64. It is empty if the user can't log in with a password.
+	// store this value in base64. The field is empty if the user can't log in with a password.
 	PasswordHash []byte
 	Hashing      Hashing
 	Tags         []string

@@ -27,8 +27,8 @@ const (
 	connEnded          // nothing more is read or queued for the client
 )
 
-// connection is a client's connection. The goroutine that runs serve is its reader. The reader owns
-// all fields unless noted otherwise.
+// connection is a client's connection. The goroutine that runs connection.serve is called the
+// reader. The reader owns all fields unless noted otherwise.
 type connection struct {
 	server  *Server
 	socket  net.Conn
@@ -164,7 +164,7 @@ func (c *connection) read(ctx context.Context) error {
 }
 
 // wait calls f and marks the connection as stalled until f returns. f blocks on something inside
-// this broker. The slot is the calling goroutine's turn to use a CPU.
+// this broker. Meanwhile, the calling goroutine gives up its slot (its turn to use a CPU).
 func (c *connection) wait(slot *slots.Slot, f func()) {
 	c.stalls.begin(c)
 	slot.ReleaseDuring(f)

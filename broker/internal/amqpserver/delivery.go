@@ -13,7 +13,7 @@ type delivery struct {
 	ref         entry.Ref
 	deliveries  uint32 // how often the message was requeued before
 	remaining   uint32 // messages left in the queue; basic.get only
-	epoch       uint32 // the epoch of the detector of process pauses when the delivery arrived
+	epoch       uint32 // when the delivery arrived, as an epoch of the detector of process pauses
 	redelivered bool
 	// cancelOk marks the answer to basic.cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.

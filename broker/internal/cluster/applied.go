@@ -48,7 +48,7 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until all brokers that the callback lists have reached the index in the given map,
+// await waits until every broker returned by the callback has reached the index in the given map,
 // which is a.byName or a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)

@@ -2,7 +2,8 @@ package cluster
 
 import "github.com/mirrormq/mirrormq/internal/topology"
 
-// announce records the highest format level that a broker can read, and its number of queue groups.
+// announce records a broker's number of queue groups, and the highest format level that the broker
+// can read.
 func (p *peers) announce(name string, level uint64, groups int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -85,8 +85,8 @@ func (p *plan) inVhost(at Position) string {
 	return ""
 }
 
-// keep counts an object as unchanged if same is true, and otherwise as created or changed. It
-// returns same.
+// keep counts an object as unchanged if the argument is true, and otherwise as created or changed.
+// It returns the argument.
 func (p *plan) keep(same bool) bool {
 	if same {
 		p.kept++

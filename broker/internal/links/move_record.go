@@ -16,7 +16,7 @@ import (
 const (
 	// maxRunningMoves limits the moves that have not ended. Further moves are refused.
 	maxRunningMoves = 32
-	// maxEndedMoves limits the results that are kept. A new move deletes the oldest ones.
+	// maxEndedMoves limits the records of ended moves that are kept. A new move deletes the oldest ones.
 	maxEndedMoves = 64
 )
 
@@ -25,7 +25,8 @@ const (
 type moveRecord struct {
 	// Next is the request for the next batch. Only its field After changes.
 	Next httpapi.MoveRequest `json:"next"`
-	// QueueID tells the source from a later queue of the same name, whose message ids start anew.
+	// QueueID distinguishes the source queue from a later queue of the same name, whose message ids
+	// start anew.
 	QueueID entry.QueueID `json:"queue_id"`
 	// Begun is set before the first batch, so that a later attempt knows that it is not the first.
 	Begun bool `json:"begun,omitempty"`
@@ -118,7 +119,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (httpapi.Move,
 		return old.view(), nil
 	}
 	m := &moveRecord{Next: n.Request, QueueID: n.QueueID, MoveProgress: httpapi.MoveProgress{Started: time.Now().UTC()}}
-	if m.Next.Until == "0" { // In the request for a batch, 0 would select the messages that arrive later.
+	if m.Next.Until == "0" { // There is nothing to move. A batch with Until 0 would select messages that arrive later.
 		m.end()
 	}
 	m.stored = topology.Parameter{Vhost: n.Vhost, Component: topology.MoveComponent, Name: n.Name, Owner: n.Owner, Value: m.value()}
@@ -138,7 +139,7 @@ func StartMove(ctx context.Context, metadata Metadata, n NewMove) (httpapi.Move,
 	return m.view(), nil
 }
 
-// makeRoomForMove returns the ops that delete a vhost's oldest results. It returns
+// makeRoomForMove returns the ops that delete the records of a vhost's oldest ended moves. It returns
 // httpapi.ErrRefused if too many moves run in the vhost.
 func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 	var records []*moveRecord
@@ -156,7 +157,7 @@ func makeRoomForMove(metadata Metadata, vhost string) (ops []byte, err error) {
 	return ops, nil
 }
 
-// StopMove makes a move end after its current batch. It leaves a move that has ended as it is.
+// StopMove makes a move end after its current batch. It does nothing if the move has already ended.
 func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) (httpapi.Move, error) {
 	for {
 		m := readMove(metadata, vhost, name)
@@ -177,7 +178,8 @@ func StopMove(ctx context.Context, metadata Metadata, vhost, name, user string) 
 }
 
 // save stores the record, unless the stored record has changed since it was read. The result of an op
-// can be lost with a leader, so the caller reads the record again to learn which happened.
+// can be lost when the leader changes, so the caller reads the record again to learn whether it was
+// saved.
 func (m *moveRecord) save(ctx context.Context, metadata Metadata) error {
 	_, err := metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, m.value()))
 	if err != nil {

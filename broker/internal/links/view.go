@@ -14,10 +14,11 @@ import (
 const noOwner = "the link has no owner: its user was deleted, or it comes from an older release, a backup or a recovery. " +
 	"An administrator can restart the link, and then owns it"
 
-// planned is a Spec that the engine has completed.
+// planned is a Spec together with the details that the engine adds to it.
 type planned struct {
 	Spec
-	// revision belongs to the parameter of a shovel or a move; see topology.State.Revision.
+	// revision is the revision of the parameter that defines a shovel or a move; see
+	// topology.State.Revision.
 	revision uint64
 }
 
@@ -26,7 +27,7 @@ func (s *Spec) isFederation() bool {
 	return s.ID.Kind == topology.ExchangeLink || s.ID.Kind == topology.QueueLink
 }
 
-// parameter returns the key of the parameter whose owner the link has.
+// parameter returns the key of the parameter from which the link gets its owner.
 func (s *Spec) parameter() topology.Parameter {
 	p := topology.Parameter{Vhost: s.ID.Vhost, Component: topology.ShovelComponent, Name: s.ID.Name}
 	switch {

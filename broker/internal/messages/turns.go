@@ -15,7 +15,8 @@ type turns struct {
 	busy sync.Map // from entry.QueueID to a channel that is closed when the turn ends
 }
 
-// take waits for a queue's turn, for up to confirmTime. The caller must call end once.
+// take waits, for up to confirmTime, until it is the caller's turn to move messages out of q. The
+// caller must call the returned function once, to end its turn.
 func (t *turns) take(ctx context.Context, q entry.QueueID) (end func(), err error) {
 	timeout := time.NewTimer(confirmTime)
 	defer timeout.Stop()

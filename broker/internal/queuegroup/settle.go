@@ -9,8 +9,8 @@ import (
 // An ack, or a nack with requeue, arrives as a submission that holds the ops to change the queue.
 // The submission's Settlements tell the dispatcher which channel has the messages:
 //
-//	NoteSettled     runs before the submission, and frees the channel's prefetch
-//	AwaitRequeued   runs after the submission, and pauses the channel's consumers until a requeue is applied
+//	NoteSettled     runs before the group's loop gets the submission, and frees the channel's prefetch
+//	AwaitRequeued   runs once the loop has it, and pauses the channel's consumers until a requeue is applied
 //
 // If the queue has a dead-letter exchange, a rejection without requeue comes as a request instead of
 // a submission: see Group.reject.
@@ -29,7 +29,7 @@ func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 		g.dispatcher.Resubmitted(m.SubmittedOps())
 	}
 	for i, s := range m.Settlements {
-		if from.Ready() { // Another leader may already have counted a repeated submission.
+		if from.Ready() { // Skip a repeated submission: another leader may already have counted it.
 			g.countAcked(&m.Settlements[i])
 		}
 		if s.Requeued {

@@ -130,9 +130,9 @@ func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.
 	return state, last, err
 }
 
-// Begin turns the survivor into a new cluster of one broker, which others can join. backbone is the
-// survivor's address for other brokers; "" keeps the old address. If Begin is interrupted, it must
-// be called again before the broker starts.
+// Begin turns the survivor into a new cluster of one broker, which others can join. The argument is
+// the survivor's address for other brokers; "" keeps the old address. If Begin is interrupted, it
+// must be called again before the broker starts.
 func (s *Survivor) Begin(backbone string) error {
 	members, err := s.layout.Survivor(backbone)
 	if err != nil {

@@ -26,7 +26,8 @@ func startMoveBroker(t *testing.T, n int) (*broker.Broker, bt.Client) {
 	return b, client
 }
 
-// fillForMove publishes the numbers below n. It closes its connection, because an alarm would block it.
+// fillForMove publishes the numbers below n. It then closes its connection, because an alarm would
+// block a connection that has published.
 func fillForMove(t *testing.T, b *broker.Broker, queue string, n int) {
 	t.Helper()
 	connection := bt.Dial(t, b.AMQPAddr().String())
@@ -182,10 +183,10 @@ func TestMovesAreCheckedBoundedAndHidden(t *testing.T) {
 	for i := range 32 {
 		put(fmt.Sprint("hidden-", i), `{"queue":"from"}`, 200)
 	}
-	put("hidden-0", `{"queue":"from"}`, 200) // A repeated request is no further move.
+	put("hidden-0", `{"queue":"from"}`, 200) // A repeated request does not start another move.
 	put("hidden-0", `{"queue":"from","to":"to"}`, 409)
 	put("one-more", `{"queue":"from"}`, 409)
-	holdMoves(t, b, false) // An alarm would end the backup. The moves stay stored as results.
+	holdMoves(t, b, false) // An alarm would make the backup fail. The moves stay stored after they end.
 	for _, path := range []string{"parameters", "definitions", "definitions/%2f", "backup"} {
 		if strings.Contains(bt.Request(t, b, bt.Guest, "GET", path, "", 200), "hidden-") {
 			t.Errorf("%s shows a move, want none", path)

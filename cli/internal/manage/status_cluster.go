@@ -73,7 +73,8 @@ func releases(v *httpapi.Cluster, nodes []httpapi.Node) (list []string) {
 	return list
 }
 
-// onLoopback returns the brokers that have a loopback address. It returns nil if all brokers do.
+// onLoopback returns the brokers that have a loopback address. If every broker has such an address,
+// it returns nil.
 func onLoopback(v *httpapi.Cluster) []string {
 	names := brokersWhere(v, func(b *httpapi.Broker) bool {
 		host, _, _ := net.SplitHostPort(b.Address)

@@ -19,9 +19,9 @@ const (
 // maxName is the maximum length of a broker's name.
 const maxName = 64
 
-// peerDiscovery refuses a backend other than the list of nodes. Each broker would start alone and look
-// healthy, while clients behind one address see different queues. A file alone starts no broker, so it
-// gets a warning.
+// peerDiscovery refuses a backend other than the list of nodes. With such a backend, each broker
+// would start alone and look healthy, while clients behind one address see different queues. If only
+// a file is translated, not an installation, no broker starts, so the setting just gets a warning.
 func peerDiscovery(t *translator, s Setting) {
 	const why = "brokers don't discover one another, so each would run alone: " +
 		"list them in cluster_formation.classic_config.nodes, MIRRORMQ_CLUSTER or MIRRORMQ_JOIN; for a single broker, remove this setting"
@@ -62,8 +62,8 @@ func shortHost(host string) string {
 	return short
 }
 
-// addCluster translates the list of nodes. For a file alone the node's own name is unknown, so each
-// broker is named after its host, which is the default of --name.
+// addCluster translates the list of nodes. If only a file is translated, not an installation, the
+// node's own name is unknown. Each broker is then named after its host, as --name does by default.
 func (t *translator) addCluster() {
 	if t.installation != nil {
 		t.addNode()
@@ -137,7 +137,8 @@ func (t *translator) refuse(s Setting, why string) {
 	t.errs = append(t.errs, fmt.Errorf("%s: %s", s.Label(), why))
 }
 
-// nodeName returns the node's name. A name without a host gets this machine's, spelled as in the list of nodes.
+// nodeName returns the node's name. If the name has no host, nodeName adds this machine's host
+// name, spelled as in the list of nodes.
 func (in *installation) nodeName(nodes []string) string {
 	name := cmp.Or(in.variable("NODENAME").Value, "rabbit")
 	if strings.Contains(name, "@") {

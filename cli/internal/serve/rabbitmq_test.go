@@ -15,7 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// rabbitDirectory returns a directory with the given files. DIR in a text stands for its path.
+// rabbitDirectory returns a directory with the given files. DIR in a file's text is replaced with
+// the directory's path.
 func rabbitDirectory(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -27,8 +28,8 @@ func rabbitDirectory(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// wantRemote reads from the API as a client on another host, and checks the status and the parts of
-// the answer. A part after ! must be absent.
+// wantRemote reads from the API as a client on another host. It checks the status, and that the
+// answer contains each of the parts. If a part begins with "!", the rest of it must be absent.
 func wantRemote(t *testing.T, s *clitest.Served, login, path string, status int, parts ...string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.Replace(s.HTTP, "guest:guest", login, 1)+"/api/"+path, nil)

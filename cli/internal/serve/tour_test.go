@@ -21,8 +21,8 @@ func TestTheTour(t *testing.T) {
 	})
 }
 
-// tour runs the README's commands that follow `make run`, with fewer messages. If kill is not
-// empty, its value replaces the word `kill` at the start of a script line.
+// tour runs the README's commands that follow `make run`, with fewer messages. If the string
+// argument is not empty, it replaces the word `kill` at the start of a script line.
 func tour(t *testing.T, kill string) {
 	t.Parallel()
 	dir := t.TempDir()

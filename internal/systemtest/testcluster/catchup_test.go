@@ -128,8 +128,8 @@ func (w *windows) next(phase string) Mirror {
 	return m
 }
 
-// rates returns the confirm rates of a phase's windows in ascending order, their mean, and the mean
-// CPU use.
+// rates returns the confirm rate of each window in a phase, in ascending order. It also returns the
+// mean rate and the mean CPU use.
 func (w *windows) rates(phase string) (rates []float64, mean, cores float64) {
 	for _, x := range w.list {
 		if x.phase == phase {
@@ -206,7 +206,7 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag asks a.leader for the mirror's status. leads is false if the request fails. That can
+// lag asks a.leader for the mirror's status. It returns false if the request fails. That can
 // happen on a busy machine, where another broker may briefly be the leader.
 func (a *absence) lag() (m Mirror, leads bool) {
 	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)
@@ -266,9 +266,9 @@ func (a *absence) inherit(size int, messages uint64) {
 }
 
 // TestMeasureCatchUp keeps a mirror down while messages of 1 KiB are published and consumed. The flag
-// -catchup sets their number. The test prints how long the catch-up takes, and the other brokers'
-// throughput before, during and after the catch-up. It fails on lost or duplicated messages, but never
-// because of the measured times.
+// -catchup sets the number of messages. The test prints how long the catch-up takes, and the other
+// brokers' throughput before, during and after the catch-up. It fails on lost or duplicated messages,
+// but never because of the measured times.
 func TestMeasureCatchUp(t *testing.T) {
 	if *catchUp == 0 {
 		t.Skip("skipped: run this measurement with -catchup N")

@@ -85,7 +85,8 @@ func (c *Cluster) StartFlood(config FloodConfig) (*Flood, error) {
 	return f, nil
 }
 
-// declare declares a queue through the first publisher's broker, or else the first consumer's broker.
+// declare declares a queue through the first publisher's broker. If there are no publishers, it
+// uses the first consumer's broker.
 func declare(publishers, consumers []*Broker, queue string, arguments amqp.Table) error {
 	connection, err := amqp.Dial(append(publishers[:len(publishers):len(publishers)], consumers...)[0].URL())
 	if err != nil {
@@ -233,8 +234,8 @@ func (f *Flood) Consumed() uint64 {
 	return f.mu.consumed
 }
 
-// Wait waits until every publisher has all its messages (FloodConfig.Messages) confirmed, or until a
-// client fails.
+// Wait waits until all messages of every publisher (FloodConfig.Messages each) are confirmed, or
+// until a client fails.
 func (f *Flood) Wait(ctx context.Context) error {
 	return f.await(ctx, func() bool { return f.Confirmed() == f.config.Messages*uint64(len(f.publishers)) })
 }

@@ -35,8 +35,8 @@ func (w *writer) set(path string, fields object) {
 	w.manifest.Settings = append(w.manifest.Settings, setting{path, fields})
 }
 
-// policies limits the length of one queue by a policy, and the length of another queue
-// by an operator policy.
+// policies sets a policy that limits the length of one queue, and an operator policy that limits the
+// length of another queue.
 func (w *writer) policies(life string) {
 	policy := func(q *queue, definition object) object {
 		return object{"pattern": `^(?!amq\.)` + regexp.QuoteMeta(q.name) + "$", "apply-to": "queues", "priority": 3, "definition": definition}
@@ -78,8 +78,8 @@ func (w *writer) settings(life string) {
 }
 
 // links stores a shovel, and federates an exchange from the upstream of writer.settings. A release
-// below format level 3 records no owner, so later releases must not run these links. A running shovel
-// would empty its source.
+// below format level 3 records no owner for a link, so later releases must not run these links. If
+// the shovel ran by mistake, it would empty its source queue.
 func (w *writer) links(life string) {
 	from, to := w.declare("/", life+".shovel.from", arguments{}, nil), w.declare("/", life+".shovel.to", arguments{}, nil)
 	w.publishSome(from, 2)
