@@ -46,9 +46,9 @@ type Scenario struct {
 	// from that time, even if the publisher was blocked. So a one-second stall shows in all messages of
 	// that second, not just in one. This avoids the measuring error known as coordinated omission.
 	Rate float64
-	// KillAfter is how long after the start of the measurement the first queue's leader is killed; 0
-	// means never. No client connects to that broker. The report shows how long the clients of the other
-	// brokers stalled.
+	// KillAfter is the time from the start of the measurement until the run kills the broker that leads
+	// the first queue; 0 means never. No client connects to that broker. The report shows how long the
+	// clients of the other brokers stalled.
 	KillAfter time.Duration
 	// WarmUp is how long the workload runs before measuring begins.
 	WarmUp time.Duration

@@ -31,8 +31,8 @@ type Outlook struct {
 	// Copies is how many brokers have a copy of each queue. Groups is the number of queue groups.
 	Copies, Groups int
 	// Backbone is the address on which the broker would listen for other brokers. It is "" if the
-	// broker is alone or uses NATS. The flag Awaited is true if the host name in that address doesn't
-	// resolve to this machine yet. In that case the broker would wait until the name does.
+	// broker is alone or uses NATS. Awaited is true if the host name in that address doesn't resolve
+	// to this machine yet. In that case the broker would wait until the name resolves to it.
 	Backbone string
 	Awaited  bool
 	// MaxConnections is how many AMQP connections can be open.
@@ -52,8 +52,8 @@ type Certificate struct {
 // Check reports what Start would do with c, and joins all problems into one error. It changes
 // nothing, but briefly binds each of the addresses that the broker would listen on.
 //
-// Check reads very little of the log; use log.Verify to detect damage. It is not an error if a
-// running broker holds the data directory and the listen addresses, since c may be meant for that
+// Check reads very little of the log; use log.Verify to detect damage. Check reports no error if a
+// running broker is using the data directory and the listen addresses, since c may be meant for that
 // broker's next start.
 func Check(c Config) (Outlook, error) {
 	c, err := c.complete()

@@ -27,8 +27,8 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 	}
 }
 
-// An abandoned message that is never confirmed does not block later messages, even if their sequence
-// numbers are thousands higher.
+// A message that is abandoned and never confirmed does not block later messages, even if their
+// sequence numbers are higher by thousands.
 func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 	parallel(t)
 	stuck := make(chan struct{}, 1)

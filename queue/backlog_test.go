@@ -124,7 +124,7 @@ func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
 		after := backlog(other, now, nil)
 		same := func(a, b Backlogged) bool {
 			a.Ref, b.Ref = entry.Ref{}, entry.Ref{}
-			// Restoring a redelivered message may also mark the messages before it.
+			// Restoring a redelivered message may also mark the messages before it as redelivered.
 			a.Left, b.Left = a.Left.Truncate(time.Millisecond), b.Left.Truncate(time.Millisecond)
 			a.Redelivered = a.Redelivered || b.Redelivered
 			return a == b

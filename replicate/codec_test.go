@@ -85,8 +85,8 @@ func TestACutOffMessageIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzCodec checks round trips in both directions. A round trip through this codec must not change
-// any sendable message that protobuf decodes, or any message that this codec itself decodes.
+// FuzzCodec checks that a round trip through this codec does not change a message. It checks two kinds
+// of messages: sendable ones that protobuf decodes from the input, and those that this codec decodes.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2, Payload: []byte("x")}, Entry{Term: 1, Index: 3, Kind: 1}),

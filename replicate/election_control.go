@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Package elect controls elections with these methods, through the Node's owner. The methods don't change
-// raft's rules. They only decide when an election begins and which leaders a member listens to.
+// The package elect uses these methods, through the Node's owner, to control elections. The methods don't
+// change raft's rules. They only decide when an election begins and which leaders a member listens to.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may call Campaign repeatedly until a leader is known.
@@ -27,9 +27,9 @@ func (n *Node) Campaign() (err error) {
 // RaiseTerm moves this member to a later term, without a leader and without a vote. The effect is
 // the same as if another member had sent a message with that term. A leader steps down.
 //
-// A member whose term is more than one below another member's fence (see Fence) must call RaiseTerm
-// before it campaigns. Otherwise the member would become leader in a term below the fence, and the
-// fenced members would refuse its entries.
+// A member campaigns for its own term plus one. If that is below another member's fence (see Fence),
+// the member must call RaiseTerm before it campaigns. Otherwise it would become leader in a term below
+// the fence, and the fenced members would refuse its entries.
 func (n *Node) RaiseTerm(term uint64) (err error) {
 	if n.err != nil {
 		return n.err
@@ -48,7 +48,8 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 }
 
 // LacksPromised reports whether the log is still behind Config.Promised, which is the end of an earlier
-// log that this member has discarded. Other members may rely on the entries that it once acknowledged.
+// log that this member has discarded. Other members may rely on the entries that this member
+// acknowledged before it discarded that log.
 func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.config.Promised) < 0 }
 
 // ReplaysPromised reports whether the applied position is still behind Config.Promised. Until that
@@ -158,9 +159,9 @@ func (n *Node) noteLogged(state HardState) *HardState {
 	return &state
 }
 
-// fenced reports whether m comes from a leader whose term is below the fence. It returns false if that
-// term is also below raft's own term. Such a message is still passed to raft, because raft's response
-// makes the old leader step down.
+// fenced reports whether m comes from a leader whose term is below the fence. As an exception, it
+// returns false if that leader's term is also below this member's raft term. Such a message is still
+// passed to raft, because raft's response makes the old leader step down.
 func (n *Node) fenced(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow:
@@ -170,9 +171,9 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 }
 
 // DisableElectionTimeout turns off, or on again, the elections that raft starts after a timeout.
-// They must be off in a group of N members whose ack quorum n is more than 1 and less than a
-// majority. In such a group the winner has to know the log positions of N−n+1 members, and raft does
-// not ask for those positions. Instead, the owner starts elections itself: it calls ForgetLeader on
+// They must be off if a group of N members has an ack quorum n that is more than 1 but less than a
+// majority. In such a group the winner of an election has to know the log positions of N−n+1 members,
+// and raft does not ask for them. Instead, the owner starts elections itself: it calls ForgetLeader on
 // every member that should vote, and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 

@@ -102,8 +102,8 @@ func (c Comparison) row(f Figure) row {
 	return r
 }
 
-// latencies returns each broker's latency curve in milliseconds. Each point is the median of one
-// percentile over the rounds.
+// latencies returns each broker's latency curve in milliseconds. Each point stands for one percentile.
+// Its value is the median, over all rounds, of the latency at that percentile.
 func (c Comparison) latencies(of func(Report) Latency) []series {
 	var all []series
 	for i, reports := range c.Reports {

@@ -72,7 +72,7 @@ func TestCompletionQueriesTheBrokerOnTheCommandLine(t *testing.T) {
 		{"", "", "consume ", "http://guest:guest@127.0.0.1:15672", "/"},
 		{"", "", "consume --url amqps://u:p@h:5671/v%2F ", "https://u:p@h:15671", "v/"},
 		{"", "amqp://a,amqp://b:5673/v", "consume ", "http://guest:guest@a:15672,http://guest:guest@b:15673", "v"},
-		{"", "", "consume --url amqp://h:7000 ", "", "/"}, // An unrelated server might listen on port 17000.
+		{"", "", "consume --url amqp://h:7000 ", "", "/"}, // The API's port is not guessed here: an unrelated server might listen on 17000.
 		{"http://x", "amqp://h:7000/v", "consume ", "http://x", "v"},
 		{"http://x", "", "consume --url amqp://h ", "http://guest:guest@h:15672", "/"},
 		{"http://x", "", "leader --vhost v ", "http://x", "v"},

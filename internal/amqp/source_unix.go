@@ -10,8 +10,8 @@ import (
 )
 
 // newSource returns a source for r. Sockets are read through their file descriptors, so that no
-// buffer is held while waiting. Only the exact socket types qualify, because a wrapper such as TLS
-// may have its own Read.
+// buffer is held while waiting for data. This applies only if r itself is a TCP or Unix socket,
+// because a wrapper such as TLS may have its own Read.
 func newSource(r io.Reader) source {
 	raw := rawConn(r)
 	if raw == nil {
@@ -41,14 +41,14 @@ func rawConn(socket any) syscall.RawConn {
 // socketSource takes a buffer only when the socket has bytes for it.
 type socketSource struct {
 	raw syscall.RawConn
-	// socketSource.try caches the method value tryRead.
+	// The field try holds the method value s.tryRead, so that the value is created only once.
 	try func(fd uintptr) (done bool)
 
-	// The reader and the results of the current call to read; nil and 0 between calls.
+	// These fields hold the Reader and the results while the method read runs. They are nil and 0 otherwise.
 	reader *Reader
 	n      int
 	err    error
-	// socketSource.empty is set when the slot was released because the socket had no data.
+	// The field empty is set when tryRead has found no data and has therefore released the Reader's Slot.
 	empty bool
 }
 

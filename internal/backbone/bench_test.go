@@ -112,8 +112,8 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkBeatBesideBulk measures a beat's round trip time, mean and p99, while another class's
-// links are full.
+// BenchmarkBeatBesideBulk measures the mean and p99 round trip time of a message of the class Beats,
+// while the links of the class Replication are full.
 func BenchmarkBeatBesideBulk(b *testing.B) {
 	c := newCluster(b, 3, nil)
 	back := make(chan struct{}, 1)

@@ -76,7 +76,7 @@ func (c *conn) publish(i item) {
 
 // publishToAll publishes an item. It publishes twice if the recipients include both founders (the
 // cluster's first brokers) and brokers that joined later, because no NATS subject reaches both
-// kinds. With this design each broker needs only one subscription, which keeps frames in order.
+// kinds. In exchange, each broker needs only one subscription, which keeps frames in order.
 func (c *conn) publishToAll(i item) error {
 	founders := c.b.foundersOf(i.to)
 	if founders == 0 || founders == i.to {

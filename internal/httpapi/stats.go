@@ -36,7 +36,8 @@ type Sample struct {
 }
 
 // Add adds another broker's rate and samples to d. The other broker may not have taken the newest
-// sample yet, so each sample of d grows by the other broker's latest value at or before its time.
+// sample yet. So for each sample of d, Add uses the other broker's latest sample that was taken at the
+// same time or earlier.
 func (d *Details) Add(other *Details) {
 	d.Rate += other.Rate
 	theirs := other.Samples

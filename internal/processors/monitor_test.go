@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// The test binary re-executes itself once, and keeps its pid and its other GODEBUG settings.
+// CalmMonitor re-executes the test binary once. The process keeps its pid and the GODEBUG settings that
+// it already had.
 func TestCalmMonitor(t *testing.T) {
 	if os.Getenv("PROCESSORS_TEST") != "" {
 		was := os.Getenv("PROCESSORS_PID")

@@ -9,8 +9,8 @@ import (
 
 const (
 	// sampleEvery is how often the run-queue delay (the time that threads wait for a processor) is
-	// read. A read opens one file per thread, which is too costly for every call of Look. But a call
-	// of Look that is late by at least lateLook reads the delay at once.
+	// read. Reading it opens one file per thread, which is too costly to do in every call of Look.
+	// However, Look reads the delay at once if the call itself is overdue by at least lateLook.
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
 	// A process is starved if its threads' total run-queue delay exceeds both starvedShare × the
@@ -60,7 +60,7 @@ type Starvation struct {
 // concurrent use.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. late is how overdue this call is.
+// Look reports whether the process counts as starved. The parameter late says how overdue this call is.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)

@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// A move of messages is an owned parameter of MoveComponent. Its value also holds the move's progress.
+// A move of messages is stored as a parameter that has an owner and the component MoveComponent. The
+// parameter's value also holds the move's progress.
 
 // Moves returns the parameters of all moves, sorted by vhost and name. O(vhosts + parameters).
 func (s *State) Moves() (list []Parameter) {
@@ -49,8 +50,8 @@ func (o updateMove) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendUpdateMove replaces the value of a move's parameter, or deletes the parameter if value is "".
-// The owner and the revision stay, so the link does not restart. The result is Missing if the
-// parameter no longer has the value old.Value. REQUIRES: LinkLevel.
+// The parameter keeps its owner and revision, so the link that runs the move does not restart. The
+// result is Missing if the parameter no longer has the value old.Value. REQUIRES: LinkLevel.
 func AppendUpdateMove(dst []byte, old Parameter, value string) []byte {
 	return varint.AppendBytes(appendParameter(dst, opUpdateMove, &old), value)
 }

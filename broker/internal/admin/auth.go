@@ -89,7 +89,8 @@ func (s *Server) isOperator(r *http.Request, token string) bool {
 }
 
 // ownOrigin refuses cross-origin browser requests that could change state, because the browser
-// would attach the saved password to them. Other clients send no Origin header, so they are not refused.
+// would attach the saved password to them. Clients other than browsers send no Origin header, so they
+// are not refused.
 func ownOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

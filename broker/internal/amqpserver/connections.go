@@ -112,16 +112,17 @@ func (r *connections) counted() ([]*connection, ended) {
 	return slices.AppendSeq(make([]*connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
 }
 
-// RecheckStale makes every connection check again the deliveries that it is holding back (see
-// stale.go). Call it when a group's leader has reported which of those messages still belong to the
-// channels.
+// RecheckStale makes every connection recheck the deliveries that it is holding back (see stale.go).
+// Call it when a group's leader has reported which of those messages still belong to the channels
+// that received them.
 func (s *Server) RecheckStale() {
 	for _, c := range s.connections.list() {
 		c.outbox.recheckStale()
 	}
 }
 
-// Block stops reading from publishers, for the given reason. An empty reason unblocks them.
+// Block makes the server stop reading from publishers, for the given reason. An empty reason unblocks
+// the publishers.
 func (s *Server) Block(reason string) {
 	r := s.connections
 	r.mu.Lock()
@@ -167,8 +168,8 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	return found
 }
 
-// CloseOrphans closes each connection whose user or vhost no longer exists or is listed in the
-// arguments. The listed users and vhosts were deleted, but may have been created again since.
+// CloseOrphans closes each connection whose user or vhost was deleted: it either no longer exists, or
+// is listed in the arguments. A listed user or vhost may have been created again since its deletion.
 // CloseOrphans doesn't wait for the connections to end. A connection that is still in its handshake
 // checks its user and vhost itself, in connectionOpen.
 func (s *Server) CloseOrphans(users, vhosts []string) {

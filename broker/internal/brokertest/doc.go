@@ -7,8 +7,8 @@
 //	Request, Get                call the HTTP API
 //	Eventually                  waits for a condition
 //
-// The packages in broker/tests use nothing else. The tests in broker itself also inject faults and
-// inspect state, through broker/export_test.go.
+// The test packages in broker/tests need only this package. The tests in the package broker also inject
+// faults and inspect state, through broker/export_test.go.
 //
 // Each test has its own brokers and calls t.Parallel, unless it measures the whole process. Set
 // MIRRORMQ_TEST_LOG=1 to see the brokers' logs.

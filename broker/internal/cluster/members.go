@@ -81,12 +81,13 @@ func isAlone(m *topology.Members) bool {
 	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
 }
 
-// Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data
-// directory determines the names, and supplies the addresses that are missing from the given map.
+// Peers returns the addresses of the cluster's brokers, by name. The parameter asked holds the
+// configured addresses. Once the cluster exists, the data directory determines the names, and
+// supplies the addresses that the configuration lacks.
 //
-// If that map and the directory have only this broker in common, the directory belongs to another
-// cluster, and OpenLayout will refuse it. joins is true if this broker has joined a cluster or is
-// about to join one. In that case the map lists no other brokers.
+// If the configuration and the directory have only this broker in common, the directory belongs to
+// another cluster, and OpenLayout will refuse it. The parameter joins is true if this broker has
+// joined a cluster or is about to join one. In that case the configuration lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {

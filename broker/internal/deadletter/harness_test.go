@@ -18,8 +18,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// workerTest is a worker with in-memory groups, all led by this broker, and a topology that the
-// test can change.
+// workerTest holds a worker, a set of in-memory groups, and a topology that the test can change. This
+// broker leads all the groups.
 type workerTest struct {
 	t        *testing.T
 	worker   *deadletter.Worker

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Regression test: if the broker with a group's only copy was lost, requests to the group blocked
-// until that broker came back.
+// Regression test: if the broker that held the only copy of a group was lost, requests to the group
+// blocked until that broker came back.
 func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	there := u.Remote

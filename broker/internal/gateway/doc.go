@@ -50,9 +50,9 @@
 //
 // All messages about a group carry the fields Group and Term. The receiver ignores messages from other
 // terms. A call (a request that expects an answer) carries a number in Message.Call. The single answer
-// is a MsgReply with the same number. Each kind of message is documented at its constructor. If a
-// value has no field of its own, a reader method for that kind of message returns it. These files
-// have the constructors and readers:
+// is a MsgReply with the same number. Each kind of message is documented at its constructor. Some
+// values have no exported field in Message. Each kind of message has reader methods that return those
+// values. These files have the constructors and readers:
 //
 //	a session's start, submissions, deliveries and credit   message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go
@@ -68,10 +68,11 @@
 //     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
 //     first), MsgResumed, and the calls that have no answer yet.
 //  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
-//     broker has sent MsgResumed, and until the resent submissions are applied. It waits up to
+//     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to
 //     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
-//     for a previous leader that fell silent. As long as a session in the log has not resumed,
-//     the Server also waits for brokers that its own broker has not reached since startup.
+//     for a previous leader that fell silent. There may also be brokers that the Server's broker has
+//     not reached since it started. The Server waits for those too, as long as any session that is
+//     recorded in the log has not resumed.
 //  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
 //
 // An earlier leader may have dismissed a session, that is, ended it and requeued its messages. The

@@ -18,8 +18,8 @@
 //	   │                          │      broker has expired           │
 //	   └─────── the broker has stopped the link, and gives it back ───┘
 //
-// Each step names the number of the assignment that it replaces. So a step from an outdated view has
-// no effect.
+// Each step carries the number of the assignment that it replaces. So a step that is based on an
+// outdated view of the topology has no effect.
 //
 // # Why does no link run twice?
 //
@@ -31,11 +31,13 @@
 // leases that its predecessor may have renewed. A broker that returns later must acquire a new lease,
 // and then sees that its assignments are revoked.
 //
-// The exception is a paused process. When it resumes, its links run until their timer has fired.
+// The exception is a paused process. When it resumes, its links keep running until the lease's timer
+// fires and stops them.
 //
 // # How does a link run?
 //
 // The [Engine] does a round after each change, and twice a second while the cluster has links. Each
-// link has one goroutine (runner.go), which repeats the Spec's attempts and keeps the link's status.
+// link has one goroutine (runner.go), which makes one [Attempt] after another to run the link, and
+// keeps the link's status.
 // Shovels and federation links connect their ends with [Attempt.Dial], and pass messages with a [Pump].
 package links

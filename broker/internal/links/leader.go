@@ -11,11 +11,12 @@ import (
 const (
 	// takeoverAfter is how long a broker must be unreachable before its links go to other brokers.
 	takeoverAfter = 15 * time.Second
-	// inheritedLease is how long a new leader takes no links from unreachable brokers. The previous
-	// leader may have renewed their leases until the election.
+	// inheritedLease is how long a new leader waits before it takes links away from unreachable
+	// brokers. The previous leader may have renewed those brokers' leases right up to the election.
 	inheritedLease = leaseTime + 3*time.Second
-	// rebalanceAfter is how long the brokers must keep their standings before running links move to
-	// even out the load. Without the delay, a broker that comes and goes would keep links moving.
+	// rebalanceAfter is how long all brokers' standings (available, absent and so on) must stay the
+	// same before running links move to even out the load. Without the delay, a broker that comes and
+	// goes would keep links moving.
 	rebalanceAfter = 10 * time.Second
 )
 
@@ -24,7 +25,8 @@ const (
 type leader struct {
 	term    uint64
 	elected time.Time
-	// removed holds the former members that still have links, and when the leader noticed each.
+	// removed holds the former members that still have links, with the time at which the leader
+	// noticed each removal.
 	removed map[string]time.Time
 	brokers map[string]standing
 	changed time.Time // when the field brokers last changed

@@ -31,7 +31,7 @@ func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (nam
 
 func (s *Source) Totals(queues []httpapi.Queue) figures.Totals {
 	totals := figures.Totals{}
-	if !s.hasServer.Load() { // A broker that is stopping keeps its totals.
+	if !s.hasServer.Load() { // Don't check Life.Ready here: a broker that is stopping still reports its totals.
 		return totals
 	}
 	for i := range queues {

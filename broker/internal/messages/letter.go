@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// publisher is the user name that groups use to deduplicate moved messages. It is the same
-	// whichever user moves the messages.
+	// publisher is the user name under which queue groups deduplicate moved messages. The name does
+	// not depend on which user moves the messages.
 	publisher = "mirrormq move"
 	// sequences is the number of message ids that share one producer name. It is less
 	// than a group's deduplication window.

@@ -8,16 +8,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// assignments holds the groups chosen for queues that this broker is declaring and may not have
-// registered yet. Without this record, queues declared concurrently would all go to the same group.
+// assignments records which group was chosen for each queue that this broker is declaring. Such a
+// queue may not be registered in the topology yet. Without this record, queues declared concurrently
+// would all go to the same group.
 type assignments struct {
 	mu     sync.Mutex
 	queues map[entry.QueueID]entry.GroupID
 }
 
 // assign chooses the group of a new queue. The caller must call the returned function once the queue is
-// registered or the declare has failed. A queue tied to its broker or connection goes to the in-memory
-// group. For other queues, the queue's leader locator decides:
+// registered or the declare has failed. A queue that is tied to its broker or connection goes to the
+// in-memory group. For other queues, the queue's leader locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
 //   - no locator: like "client-local", unless that group has many more queues than the emptiest group

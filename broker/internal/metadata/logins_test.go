@@ -64,7 +64,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 }
 
 // guess uses up the unthrottled login attempts of 127.0.0.1, then sends n wrong passwords concurrently.
-// It returns when every login is answered or waiting.
+// It returns once each of those logins has either got its answer or begun to wait.
 func guess(ctx context.Context, m *Store, n int, user func(int) string) *sync.WaitGroup {
 	for range freeGuesses {
 		_ = m.Authenticate(ctx, "nobody", "wrong", from("127.0.0.1"))

@@ -21,7 +21,8 @@ import (
 //
 // The queue is created in its group before it is registered; otherwise an early publish would be
 // dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
-// queue when a standalone broker starts, or when two periodic runs, a minute apart, have found it.
+// queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
+// of those runs have found it.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
@@ -106,9 +107,9 @@ func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
 	return q
 }
 
-// DeleteQueue removes q from its group and then from the registry. A crash in between leaves an
-// empty queue whose deletion was never confirmed. As in RabbitMQ, only ready messages count for the
-// if-empty condition and for the returned number.
+// DeleteQueue removes q from its group and then from the registry. A crash in between leaves the
+// queue registered but empty; in that case the deletion was never confirmed. As in RabbitMQ, only
+// ready messages count for the if-empty condition and for the returned number.
 //
 // If ctx ends first, the request is not resent to a later leader. The current leader may still have
 // deleted the queue. If so, a background check unregisters the queue, because a queue that is
@@ -239,7 +240,7 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 const maxUnregistered = 1000
 
 // DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
-// with the given boot id. The queues of the broker's other processes were lost when these ended.
+// with the given boot id. Each of the other queues was lost when the process that held it ended.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
@@ -252,7 +253,7 @@ func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint
 		for _, q := range part {
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}
-		// Don't retry in the background: a broker that reconnects keeps its queues.
+		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
 		if _, err := m.commit(ctx, ops); err != nil {
 			return err
 		}

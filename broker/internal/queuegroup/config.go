@@ -15,8 +15,8 @@ import (
 // Config holds a group's parts and its dependencies on the broker.
 type Config struct {
 	ID entry.GroupID
-	// Loop is the group's goroutine, on which Server serves the gateways of all brokers. New
-	// registers the group as Loop's state machine and as Server's handler.
+	// Loop is the group's goroutine. Server runs on that goroutine and serves the gateways of all
+	// brokers. New registers the group as Loop's state machine and as Server's handler.
 	Loop   *raftgroup.Loop
 	Server *gateway.Server
 	State  *queue.Machine
@@ -30,8 +30,8 @@ type Config struct {
 	Metadata    Metadata
 	DeadLetters DeadLetterWorker
 	Counters    *Counters
-	// Clock is the wall clock. It measures how much messages aged while no broker ran. Default: the
-	// loop's clock.
+	// Clock is the wall clock. The group uses it to work out how much older its messages became while
+	// no broker was running. Default: the loop's clock.
 	Clock func() time.Time
 	// AnnounceLead tells this broker's gateway that this broker now leads the group.
 	AnnounceLead func(term uint64)
@@ -55,8 +55,8 @@ type Metadata interface {
 	View(f func(*topology.State))
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
 	TakeLead(*Group)
-	// LastConsumerGone must call the callback. For an auto-delete queue it does so after deleting the
-	// queue, and for any other queue at once.
+	// LastConsumerGone must call the callback: after deleting the queue if it is an auto-delete queue,
+	// and at once otherwise.
 	LastConsumerGone(q entry.QueueID, then func())
 	// Expired is called after the group has deleted an unused queue.
 	Expired(entry.QueueID)

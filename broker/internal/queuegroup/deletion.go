@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A client may ask to delete a queue only if it is empty, or only if it is unused. Both conditions
-// must hold when the deletion is applied:
+// A client may make a deletion conditional: the queue must be empty, or it must be unused. Such a
+// condition must still hold when the deletion is applied:
 //
-//   - A message that is published meanwhile precedes the deletion in the log, so the deletion
-//     fails.
+//   - If a message is published in the meantime, it precedes the deletion in the log, so the
+//     deletion fails.
 //   - Consumers exist only in the leader's memory, so the log can't order them. Instead, new
 //     consumers wait for the deletion's result.
 

@@ -207,8 +207,8 @@ func TestResumeCancelsConsumerOfDeletedQueue(t *testing.T) {
 	}
 }
 
-// Messages that are lost on a link must not change how many deliveries may wait to be written to a
-// consumer.
+// A consumer's credit is the number of deliveries that may wait to be written to it. Messages that
+// are lost on a link must not change the credit.
 func TestConsumerCreditSurvivesBrokenLink(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	b1 := u.peers[0]

@@ -2,7 +2,7 @@ package raftgroup
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// proposal is a submission whose entry is proposed.
+// proposal is a submission that has been proposed, with the index of its log entry.
 type proposal struct {
 	index      uint64
 	submission *Submission

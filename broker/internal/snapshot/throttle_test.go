@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// throttled simulates mirrors that take as many bytes as the throttle allows. It returns the bytes
-// that they get in the last second. commits is the clients' commit rate in bytes per second.
+// throttled simulates mirrors that take as many bytes as the throttle allows. It returns how many
+// bytes they get in the last second. The parameter commits is the clients' commit rate in bytes per
+// second.
 func throttled(seconds int, commits float64) float64 {
 	now := time.Unix(1000, 0)
 	p := newThrottle(func() time.Time { return now })

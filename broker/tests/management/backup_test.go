@@ -48,8 +48,8 @@ func bodiesOf(all []bt.Message) (bodies []string) {
 	return bodies
 }
 
-// Each group has one copy, so the backup reads two of the three groups from other brokers. The backup
-// is restored into a cluster of a different size.
+// Each of the three groups has only one copy, so the backup must read two of them from other brokers.
+// The backup is restored into a cluster of a different size.
 func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 3, 1 })
@@ -161,7 +161,7 @@ func TestConflictingRestoreChangesNothing(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1).Brokers["b1"]
 	for _, b := range []*broker.Broker{from, to} {
-		bt.Request(t, b, bt.Guest, "PUT", "users/u", `{"password":"u","tags":""}`, 201) // The same password gets a different salt.
+		bt.Request(t, b, bt.Guest, "PUT", "users/u", `{"password":"u","tags":""}`, 201) // Each broker salts the password differently, so the two users conflict.
 		bt.Request(t, b, bt.Guest, "PUT", "exchanges/%2f/same", `{"type":"topic","durable":true}`, 201)
 	}
 	bt.Request(t, from, bt.Guest, "PUT", "exchanges/%2f/x", `{"type":"topic","durable":true}`, 201)
@@ -216,8 +216,8 @@ func TestFailedRestoreCanBeRetried(t *testing.T) {
 }
 
 // A fanout exchange puts each message into two queues with a single log entry, and a consumer reads
-// one of the queues in order. So in any consistent state, both queues end with the same message and
-// have no gap.
+// one of the queues in order. So in any consistent state, the last message of both queues is the same,
+// and neither queue has a gap.
 func TestBackupUnderLoadIsConsistent(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })

@@ -140,7 +140,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 	return nil
 }
 
-// testSeed replays an earlier run if it is set to that run's seed. 0 selects a new seed.
+// To replay an earlier run, set testSeed to that run's seed. 0 selects a new seed.
 var testSeed uint64
 
 // drain consumes all remaining messages.
@@ -218,8 +218,8 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 }
 
 // endConsumer disconnects in one of several ways. It first makes sure that the consumer's acks have
-// arrived. The broker may or may not apply an ack that is in flight when the connection drops, so
-// the test could not know which result to expect.
+// arrived. Otherwise the test could not know which result to expect, because the broker may or may
+// not apply an ack that is in flight when the connection drops.
 func endConsumer(c *amqp091.Connection, ch *amqp091.Channel, random *rand.Rand) error {
 	if err := ch.Qos(1, 0, false); err != nil {
 		return err

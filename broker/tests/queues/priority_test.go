@@ -84,7 +84,7 @@ func TestBehaviourPriorities(t *testing.T) {
 	}
 }
 
-// With a small prefetch, messages of high priority overtake waiting ones.
+// With a small prefetch, new messages of high priority overtake the messages that wait in the queue.
 func TestBehaviourPrioritiesOvertake(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
 )
 
-// Invoked reports whether a command line invokes rabbitmqadmin, through a link or as `mirrormq
-// rabbitmqadmin`. It also returns the tool's arguments.
+// Invoked reports whether a command line invokes rabbitmqadmin, either through a symlink with that
+// name or as `mirrormq rabbitmqadmin`. It also returns the tool's arguments.
 func Invoked(args []string) (rest []string, is bool) {
 	for i, arg := range args[:min(2, len(args))] {
 		if strings.TrimSuffix(filepath.Base(arg), ".exe") == "rabbitmqadmin" {
@@ -82,7 +82,8 @@ func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin
 	})
 }
 
-// readInput returns the file of import, or the standard input of a publish without a payload.
+// readInput returns a command's input. The command "import" reads a file. The command "publish" reads
+// standard input, unless it has a payload argument.
 func readInput(words []string, in io.Reader) ([]byte, error) {
 	isPayload := func(word string) bool { return strings.HasPrefix(word, "payload=") }
 	switch {

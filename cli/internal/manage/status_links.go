@@ -14,7 +14,7 @@ import (
 const maxDownLinks = 10
 
 // fetchDownLinks returns the links that are down. It ignores errors, because RabbitMQ and older
-// releases lack the route.
+// releases of MirrorMQ lack the API endpoint for links.
 func fetchDownLinks(ctx context.Context, a *api.Client) (list []httpapi.Link) {
 	if a.Get(ctx, "links", &list) != nil {
 		return nil

@@ -106,8 +106,8 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies 
 	}
 }
 
-// settle waits for the confirm of each message, in the order in which the messages were sent. It
-// only counts nacked and returned messages; publisher.outcome later turns the counts into an error.
+// settle waits for the confirm of each message, in the order in which the messages were sent. A nacked
+// or returned message is only counted here; publisher.outcome later turns the counts into an error.
 func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmation) error {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -133,8 +133,8 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 }
 
 // returned counts a returned message. If messages keep coming back for longer than
-// tellReturnsAfter, it prints one warning, because the command may run forever and never report its
-// final error. A command that ends before that delay prints only the final error.
+// tellReturnsAfter, the method prints one warning, because the command may run forever and so never
+// report its final error. A command that ends before that delay prints only the final error.
 func (p *publisher) returned(message *client.UnroutableError) {
 	if p.returns.count++; p.returns.count == 1 {
 		p.returns.first, p.returns.since = message, time.Now()

@@ -85,7 +85,8 @@ func (x *ctl) checkNode() error {
 	return fail(exitUnavailable, "unable to perform an operation on node '%s': the broker on this machine is %s, and it manages the whole cluster", node, x.broker)
 }
 
-// isNamed reports whether --node has the connected broker's name, alone or on either side of an "@".
+// isNamed reports whether the value of --node is the connected broker's name, or has that name before
+// or after an "@".
 func (x *ctl) isNamed() bool {
 	node := x.options["node"]
 	name, host, _ := strings.Cut(node, "@")

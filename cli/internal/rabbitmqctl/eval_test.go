@@ -45,7 +45,8 @@ func TestEvalRefusesOtherExpressionsInOneLine(t *testing.T) {
 	}
 }
 
-// Puppet resets a password if the answer is "refused".
+// If the broker did not check the password, eval must not answer "refused", because Puppet would then
+// reset the password.
 func TestEvalFailsIfTheBrokerDidNotCheckThePassword(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) }))
 	defer server.Close()

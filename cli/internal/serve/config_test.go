@@ -101,7 +101,7 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 		{"name=a\n", ":1: expected lines of the form flag: value, with a space"},
 		{"name: a\n---\nlog-level: bogus\n", "mirrormq.yaml:3: a second document begins"},
 		{"name: Zo\xeb\n", "mirrormq.yaml: line 1 is not UTF-8 text: save the file as UTF-8"},
-		// Errors from later validation also include the line number.
+		// Errors that are found after parsing, when the values are validated, also include the line number.
 		{"name: x\nlog-level: bogus\n", `mirrormq.yaml:2: --log-level "bogus": use debug`},
 		{"\nmax-message-size: 1XB\n", "mirrormq.yaml:2: --max-message-size: "},
 		{"name: x\ncluster: a=b\n", `mirrormq.yaml:2: --cluster: "a=b" is not NAME=HOST:PORT`},

@@ -104,11 +104,11 @@ func start(t *testing.T, program launch.Program) *side {
 
 func (s *side) isRabbitMQ() bool { return s.Program == launch.RabbitMQ{} }
 
-// populate gives the lists something to show. The connection stays open.
+// populate creates objects for the list_* commands to show. Its connection stays open.
 func populate(t *testing.T, url string) {
 	c, err := amqp.Dial(url)
 	must(t, err)
-	t.Cleanup(func() { _ = c.Close() }) // A call may have closed it.
+	t.Cleanup(func() { _ = c.Close() }) // One of the tested commands may have closed the connection.
 	ch, err := c.Channel()
 	must(t, err)
 	must(t, ch.Confirm(false))

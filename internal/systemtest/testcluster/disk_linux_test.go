@@ -192,7 +192,7 @@ func (r *run) mendDisk(volumes []*volume, b *Broker) error {
 	return err
 }
 
-// leaveFree fills a broker's volume until only the given bytes are free.
+// leaveFree fills a broker's volume until only the given number of bytes is free.
 func leaveFree(b *Broker, bytes int64) error {
 	f, err := os.Create(filler(b))
 	if err != nil {

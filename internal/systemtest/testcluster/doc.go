@@ -21,7 +21,7 @@
 //   - -rounds sets how often all brokers are killed at once;
 //   - -chaos 2m runs random faults for that time (make chaos DURATION=2m);
 //   - -measure prints how long clients stall (make standstill);
-//   - -catchup prints how a mirror that catches up affects clients (make catchup);
+//   - -catchup prints how clients are affected while a mirror catches up (make catchup);
 //   - -two-sites cuts two federated clusters apart (make two-sites);
 //   - -joins adds brokers under load (make members).
 //

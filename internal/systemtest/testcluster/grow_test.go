@@ -89,7 +89,8 @@ func startGrowing(t *testing.T) *growing {
 	return g
 }
 
-// phase runs a change and then kills a queue's leader. Only the kill may stall clients for long.
+// phase makes a change to the cluster and then kills a queue's leader. The kill may stall clients for
+// a long time, but the change must not.
 func (g *growing) phase(what string, happens func()) {
 	g.t.Helper()
 	g.load.Begin()
