@@ -86,7 +86,8 @@ func (b *Broker) seed(ctx context.Context, keepGuest bool) (string, error) {
 }
 
 // warnOfLateSeed logs a warning if the configured first user or password is not in effect. The
-// operator may have added it to lock out guest, and would otherwise believe that this worked.
+// operator may have added the setting to lock out guest, and would otherwise believe that guest is
+// locked out.
 func (b *Broker) warnOfLateSeed() {
 	c, late := b.config, false
 	b.metadata.View(func(t *topology.State) {
@@ -116,8 +117,8 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// This waits for the definitions. They may replace guest's default password, or bring the
-	// administrator that takes over from guest.
+	// file.Then runs only after the definitions are applied, because they may replace guest's default
+	// password, or define the administrator that takes over from guest.
 	file.Then = func(ctx context.Context) error {
 		if err := b.metadata.DropLockedGuest(ctx); err != nil {
 			return err

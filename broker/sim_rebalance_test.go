@@ -160,7 +160,7 @@ func (p *simProcess) forget(id entry.GroupID, reached entry.Position) error {
 	return nil
 }
 
-// readsFrom returns the process whose copy of a group supplies this broker's bodies, or nil.
+// readsFrom returns the process from which this broker reads a group's message bodies, or nil.
 func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 	for _, from := range append([]*simBroker{p.of}, p.s.brokers...) {
 		if q := from.process; q != nil && q.groups[g] != nil && q.broker.groups.Get(g) != nil && q.broker.cluster.IsVoter(g) {

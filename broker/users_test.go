@@ -156,8 +156,8 @@ func TestDeletingUserDuringHandshakeRefusesConnection(t *testing.T) {
 	}
 }
 
-// A broker that receives the topology as a checkpoint skips the entries that deleted users and
-// permissions.
+// A broker that receives the topology as a checkpoint never applies the log entries in which users
+// and permissions were deleted.
 func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)

@@ -170,7 +170,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 	return r
 }
 
-// told formats each time relative to the nearest kill.
+// told formats the given times as offsets from the nearest kill.
 func (r *rolled) told(times []time.Time) string {
 	var list []string
 	for _, at := range times {

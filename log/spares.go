@@ -37,8 +37,8 @@ func newSpares(files files, dir string, segmentBytes int) (*spares, error) {
 }
 
 // removeSpares removes the spare files of an earlier process. Such a file may hold unconfirmed
-// records that were written for the same segment that this process begins next. If the file were
-// reused, those records would have valid checksums. After a crash, any of them that were not yet
+// records of the very segment that this process will begin next. If the file were reused for that
+// segment, those records would have valid checksums. After a crash, any of them that were not yet
 // overwritten could reappear in the log.
 func removeSpares(files files, dir string) error {
 	found, err := os.ReadDir(dir)

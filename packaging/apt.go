@@ -35,13 +35,13 @@ APT::Architectures { "%[2]s"; };
 // systemPackage is a downloaded and unpacked .deb.
 type systemPackage struct {
 	name, version, processor string
-	// sources has NAME=VERSION for its source package, and for each statically linked library.
+	// sources lists NAME=VERSION for this package's source package and each statically linked library.
 	sources []string
 	dir     string // holds the package's files
 }
 
-// fetch runs an apt-get command that downloads into dir. apt checks the signatures. Its state is in
-// the directory state, and the settings follow aptConfiguration.
+// fetch runs an apt-get command that downloads into dir. apt checks the signatures, and keeps its
+// state in the given state directory. The settings are appended to aptConfiguration.
 func fetch(dir, state, processor, settings string, command ...string) error {
 	configuration := filepath.Join(state, "apt.conf")
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.MkdirAll(filepath.Join(state, "lists", "partial"), 0o755)); err != nil {
@@ -50,7 +50,8 @@ func fetch(dir, state, processor, settings string, command ...string) error {
 	if err := os.WriteFile(configuration, []byte(fmt.Sprintf(aptConfiguration, state, processor)+settings), 0o644); err != nil {
 		return err
 	}
-	// The update also fails if an unrelated source is down, so the download decides.
+	// The update also fails if an unrelated source is down, so its error is reported only if the
+	// download fails too.
 	_, updating := output(dir, "apt-get", "-c", configuration, "-qq", "update")
 	if _, err := output(dir, "apt-get", append([]string{"-c", configuration, "-qq"}, command...)...); err != nil {
 		return fmt.Errorf("this machine's apt sources don't provide a package; build on Debian with a complete mirror, or omit this kind from KINDS: %w", errors.Join(updating, err))
@@ -62,7 +63,8 @@ func fetch(dir, state, processor, settings string, command ...string) error {
 var sourceType = regexp.MustCompile(`(?m)^(?:[ \t]*deb([ \t])|(Types: ?).*)`)
 
 // downloadSources fetches source packages, given as NAME=VERSION, into dir. Few machines list
-// deb-src entries, so apt gets a copy of the entries in etc, with that type.
+// deb-src entries, so apt gets a copy of the source lists from the directory etc, with the type of
+// each entry changed to deb-src.
 func downloadSources(dir, state, etc string, sources []string) error {
 	parts := filepath.Join(state, "sources.list.d")
 	if err := os.MkdirAll(parts, 0o755); err != nil {

@@ -2,9 +2,9 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// HasDemand reports whether a queue has no ready message, while a consumer with a priority of 0 or
-// more could receive one. Only then does a federated queue take messages from its upstreams. Links
-// consume with a negative priority, so that the demand of one link never starts another.
+// HasDemand reports whether a queue has no ready message but has a consumer, of priority 0 or more,
+// that could receive one. Only then does a federated queue take messages from its upstreams. Links
+// consume with a negative priority, so that the demand of one link never starts another link.
 func (d *Dispatcher) HasDemand(q entry.QueueID) bool {
 	dq := d.find(q)
 	if dq == nil || dq.ready() > 0 {

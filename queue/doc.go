@@ -201,7 +201,8 @@
 //
 // Dead letters don't use the deduplication for producers, because that mechanism would lose them in
 // three ways. It refuses a sequence number below the window. It keeps one record for the whole group
-// instead of one for each queue. And one full queue can keep a message out of all the other queues.
+// instead of one for each queue. And if one target queue is full and refuses a publish, none of the
+// other target queues in the group gets the message.
 //
 // # Priorities
 //
@@ -223,10 +224,10 @@
 //     fits. A later leader might have room for those messages and deliver them. So messages that
 //     will be dead-lettered are first marked as dropped in the log.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has the
-//     same outcome each time it is submitted. The machine subtracts the unacked messages from the
-//     queue's messages. The leader reports the unacked messages (ReportUnacked) before the
-//     publishes of a batch. If the queue has consumers, the reported number is up to two log
-//     entries old. Without consumers the number is exact.
+//     same outcome each time it is submitted. To count the ready messages, the machine subtracts
+//     the unacked messages from all the queue's messages. The leader reports the unacked messages
+//     (ReportUnacked) before the publishes of a batch. If the queue has consumers, the reported
+//     number is up to two log entries old. Without consumers the number is exact.
 //
 // Only a message's body counts towards a byte limit.
 //
@@ -263,16 +264,17 @@
 //
 // Sessions and queues are sorted by id, so that equal states have equal bytes. Producers are sorted
 // by their last publishes. The time of a log entry is stored if the entry has messages that expire by
-// their queue's TTL. An expiration is stored for each message that has its own. In a queue with
-// priorities, a message may be in an earlier entry than the previous message, so the difference of
-// their indexes is signed (z).
+// their queue's TTL. An expiration is stored for each message that has its own expiration. In a queue
+// with priorities, a message may be in an earlier entry than the previous message, so the difference
+// of their indexes is signed (z).
 //
 // No released broker wrote checkpoint versions 1 to 5. Versions 6 to 8 are still in use:
 //
-//	6  has no users of producers; written as long as no producer has a user
+//	6  has no field "user" in producers; written as long as no producer has a user
 //	7  has no arrivals; written as long as no queue has come from another group
 //	8  has no fields "departed", "deaths" and "received"; written as long as no queue uses them
 //
-// The checkpoint does not store how many messages refer to each entry. That number is counted from the
-// messages, so the two can't disagree. The checkpoint has no checksum, because its file has one.
+// The checkpoint does not store how many messages refer to each entry. That number is recomputed from
+// the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has
+// one.
 package queue

@@ -94,7 +94,7 @@ func (d *Dispatcher) Resubmitted(ops []byte) {
 	}
 }
 
-// settleResubmitted puts each message in r whose state is "ready" or "requeuing" in the state
+// settleResubmitted changes the state of the messages in r from "ready" or "requeuing" to
 // "settling".
 func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 	dq.state.messages.each(uint64(r.First), func(id uint64, _ record) bool {
@@ -122,8 +122,8 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 //     clients. The consumers are ordered by queue, as in fx.Deleted, and then by id. The next call
 //     reuses the returned slice.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
-	// The order of the next three loops doesn't matter: a removed message leaves both dq.owners and
-	// dq.requeued, and only a message with an owner can become requeued.
+	// The order of the next three loops doesn't matter: a removed message is deleted from both
+	// dq.owners and dq.requeued, and only a message with an owner can become requeued.
 	for _, c := range fx.Requeued {
 		if dq := d.find(c.Queue); dq != nil {
 			d.makeReady(dq, c.Ranges)

@@ -14,9 +14,9 @@ import (
 const (
 	heartbeatTick = 1
 	electionTick  = 20 // A fallback: package elect detects a lost leader sooner.
-	// leaseTicks is how long a mirror's response counts towards the leader lease: 150 to 200 ms. That is
-	// two heartbeats less than the LeaderTimeout of package elect (300 ms). After that timeout the mirror
-	// may vote for another member.
+	// leaseTicks is how long a mirror's response counts towards the leader lease: 150 to 200 ms. The
+	// lease thus ends at least two heartbeats before the LeaderTimeout of package elect (300 ms). After
+	// that timeout the mirror may vote for another member.
 	leaseTicks = 4
 
 	defaultRecent            = 16 << 20
@@ -47,9 +47,9 @@ type Config struct {
 	// Members is the group's configuration at the position Config.Applied. The owner stores the
 	// configuration with the checkpoint. If this field is empty, Config.Voters is used.
 	Members Members
-	// Promised is the last position of a log that this member has since discarded. Until its log
-	// reaches that position again, the member does not lead and does not vote for a candidate whose
-	// log ends earlier.
+	// Promised is the position at which this member's earlier log ended, if that log was discarded.
+	// Until its new log reaches that position, the member does not lead and does not vote for a
+	// candidate whose log ends before that position.
 	Promised entry.Position
 	// Log keeps the group's entries and hard state.
 	Log Log

@@ -2,7 +2,8 @@ package amqp
 
 import "io"
 
-// Sink writes to a connection while it holds a Slot. It is not safe for concurrent use.
+// Sink writes to a connection, and holds a Slot (the right to use a processor) while it works. A Sink
+// is not safe for concurrent use.
 type Sink struct {
 	to   io.Writer
 	slot Slot

@@ -64,7 +64,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 	}
 	defer l.Close()
 	if _, err := c.ask(config, addresses, patience); err == nil || !strings.Contains(err.Error(), config.Listen) || answered.Load() != 3 {
-		t.Errorf("Ask returned %v, want it to send no request and to report the listen address that is in use", err)
+		t.Errorf("with its listen address in use, Ask returned %v; want an error that names the address, and no request sent", err)
 	}
 	c.eachPair(func(name string, r *recorder, peer string) {
 		if n := r.count("broken", peer) + r.count("down", peer); n != 0 {

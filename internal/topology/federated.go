@@ -45,7 +45,7 @@ func noteFederated[T any](index *map[string]*T, name string, object *T, policies
 }
 
 // Federated returns a vhost's exchanges and queues whose policy names federation upstreams. Exchanges
-// are sorted by name, and queues by age. Its cost does not depend on the other exchanges and queues.
+// are sorted by name, and queues by age. Objects that are not federated add nothing to the cost.
 func (s *State) Federated(vhost string) ([]*Exchange, []*Queue) {
 	h := s.vhosts[vhost]
 	if h == nil {

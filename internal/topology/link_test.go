@@ -142,7 +142,7 @@ func TestOnlyFederatedObjectsChangeTheLinksVersion(t *testing.T) {
 			names = append(names, q.Name)
 		}
 		if changed := d.state.LinksVersion() > before; fmt.Sprint(names) != step.want || changed != step.changes {
-			t.Fatalf("%v are federated, and the version changed: %t; want %s and %t", names, changed, step.want, step.changes)
+			t.Fatalf("the federated objects are %v, and the version changed = %t; want %s and %t", names, changed, step.want, step.changes)
 		}
 	}
 }

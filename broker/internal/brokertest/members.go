@@ -17,8 +17,8 @@ func (c *Cluster) Status(at string) httpapi.Cluster {
 	return Get[httpapi.Cluster](c.T, c.Brokers[at], "cluster")
 }
 
-// Member asks the first named broker about the second. It returns the zero value if the first broker
-// knows no such member.
+// Member returns the status of the broker `name`, as the broker `at` sees it. It returns the zero
+// value if `at` knows no such member.
 func (c *Cluster) Member(at, name string) httpapi.Broker {
 	c.T.Helper()
 	for _, b := range c.Status(at).Brokers {
@@ -29,7 +29,7 @@ func (c *Cluster) Member(at, name string) httpapi.Broker {
 	return httpapi.Broker{}
 }
 
-// Reaches reports whether the first broker is connected to the second broker and trusts it.
+// Reaches reports whether the broker `at` is connected to the broker `name` and trusts it.
 func (c *Cluster) Reaches(at, name string) bool {
 	c.T.Helper()
 	m := c.Member(at, name)
@@ -122,7 +122,7 @@ func (c *Cluster) Outsider(g entry.GroupID) string {
 	return c.Others(c.Group(c.Running()[0], g).Members...)[0]
 }
 
-// IsRemoved reports whether the first broker is no longer a member, according to the second broker.
+// IsRemoved reports whether the broker `name` is no longer a member, according to the broker `at`.
 func (c *Cluster) IsRemoved(name, at string) bool {
 	c.T.Helper()
 	return c.Member(at, name).State == ""

@@ -142,7 +142,7 @@ func TestFirstBrokerToNoticeADeadPeerIsNotMissed(t *testing.T) {
 		since := time.Now()
 		for tick(2); time.Since(since) < time.Second; tick(1) {
 			if missed := n["b1"].Missed(); missed["b1"] > 0 {
-				t.Errorf("%v after all brokers noticed b3's death, Missed = %v; want b1 not missed", time.Since(since), missed)
+				t.Errorf("all brokers noticed b3's death %v ago, and Missed = %v; want b1 not missed", time.Since(since), missed)
 			}
 		}
 	})

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// The engine tries a link's Spec.CleanUp for cleanUpPatience. The pause between tries doubles up to
-	// cleanUpTimeout, which also limits each try.
+	// The engine retries a link's Spec.CleanUp until cleanUpPatience has passed. The pause between
+	// tries doubles up to cleanUpTimeout, which also limits each try.
 	cleanUpPatience = time.Hour
 	cleanUpTimeout  = time.Minute
 )
@@ -32,7 +32,7 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 	end := time.Now().Add(cleanUpPatience)
 	for pause := minReconnectDelay; ; pause = min(2*pause, cleanUpTimeout) {
 		try, cancel := context.WithTimeout(ctx, cleanUpTimeout)
-		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that has come back.
+		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that was defined again.
 		if err == nil {
 			err = r.CleanUp(try, a)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// end10 is a shovel's AMQP 1.0 connection. The calls on it take no context of the attempt: closing the
-// socket ends them, as it does for an End.
+// end10 is a shovel's AMQP 1.0 connection. Calls on the connection don't use the attempt's context.
+// As with the type End, closing the socket ends those calls.
 type end10 struct {
 	conn       *amqp10.Conn
 	session    *amqp10.Session
@@ -54,7 +54,8 @@ func (a *Attempt) dial10(ctx context.Context, uris []string) (*end10, error) {
 	})
 }
 
-// options10 interprets the query options hostname and sasl. RabbitMQ reads the vhost from the host name.
+// options10 interprets the query options hostname and sasl. By default the vhost is sent as the host
+// name, because RabbitMQ reads the vhost from that field.
 func (e *endpoint) options10(name string) (*amqp10.ConnOptions, error) {
 	options := &amqp10.ConnOptions{ContainerID: name, HostName: e.host, IdleTimeout: 3 * e.heartbeat}
 	if e.vhost != "" {
@@ -117,8 +118,8 @@ func (e *end10) disconnect() {
 	e.goroutines.Wait()
 }
 
-// receiver is a pump's source in AMQP 1.0. Its link outlasts the pump's consumers, and it gives credit
-// by hand, so that the broker sends no more than the pump's limit.
+// receiver is a pump's source in AMQP 1.0. Its AMQP link stays open when a consumer of the pump ends.
+// The receiver issues credit explicitly, so that the broker sends no more than the pump's limit.
 type receiver struct {
 	*end10
 	link      *amqp10.Receiver
@@ -152,7 +153,7 @@ func (r *receiver) consume(prefetch int) (<-chan *message, error) {
 	messages := make(chan *message, prefetch)
 	r.goroutines.Go(func() {
 		defer close(messages)
-		// RabbitMQ 3 sends a few messages beyond its credit. Those stay unsettled, so it requeues them.
+		// RabbitMQ 3 sends a few messages beyond its credit. They stay unsettled, so RabbitMQ requeues them.
 		for r.pump.Limit == 0 || r.lastTag < uint64(r.pump.Limit) {
 			received, err := r.link.Receive(ctx, nil)
 			if err != nil {
@@ -163,7 +164,7 @@ func (r *receiver) consume(prefetch int) (<-chan *message, error) {
 			}
 			select {
 			case messages <- r.admit(received):
-			case <-r.broken: // Only a broker that ignores its credit fills the channel.
+			case <-r.broken: // The send above blocks only if the broker ignores its credit.
 				return
 			}
 		}

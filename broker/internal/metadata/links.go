@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// This file holds the methods that only package links uses.
+// The methods in this file are used only by the links package.
 
 // LinksChanged returns a channel that receives a signal when the definitions or the assignments of
 // links have changed. Only one goroutine may receive from it.

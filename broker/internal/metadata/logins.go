@@ -19,8 +19,8 @@ const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
 	// login from the address waits for a turn, that is, for permission to check its password. At most
 	// maxGuesses logins have a turn at a time. A turn ends at once if the password is correct, and
-	// otherwise after guessPause. Logins with correct passwords wait for a turn too. If they didn't, an
-	// attacker would know from any delay that the password is wrong, and need not wait for the answer.
+	// otherwise after guessPause. Logins with correct passwords wait for a turn too. If they didn't, any
+	// delay would reveal that the password is wrong, so an attacker could skip waiting for the answer.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
@@ -105,8 +105,8 @@ func (m *Store) Admit(user string, remote net.Addr) error {
 	return nil
 }
 
-// networkOf returns the unit of rate limiting for remote: an IPv4 address, or an IPv6 /64 network,
-// since one machine may own a whole /64.
+// networkOf returns the network whose logins share a rate limit with remote. For IPv4 this is the
+// single address. For IPv6 it is the /64 network, since one machine may own a whole /64.
 func networkOf(remote net.Addr) netip.Prefix {
 	at, err := netip.ParseAddrPort(remote.String())
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Policies give a queue settings, which the queue's group must know. The group's leader updates
-// those settings when the topology changes, right after the leader is elected, and at each sweep (a
-// periodic run of Reconcile).
+// Some settings of a queue come from policies, and the queue's group must know them. The group's
+// leader updates those settings when the topology changes, right after the leader is elected, and at
+// each sweep (a periodic run of Reconcile).
 
 // applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {
@@ -33,7 +33,8 @@ func (m *Store) applyPolicies(queues []*topology.Queue) {
 }
 
 // TakeLead is called when this broker becomes a group's leader. It completes expiries and policy
-// updates that the previous leader may have left unfinished. The local topology may be stale.
+// updates that the previous leader may have left unfinished. The local topology may be stale, so
+// TakeLead lets it catch up before applying the policies.
 func (m *Store) TakeLead(g *queuegroup.Group) {
 	m.finishExpiries(g)
 	policies := false

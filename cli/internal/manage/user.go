@@ -40,8 +40,8 @@ func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.Ac
 }
 
 // nameAction returns the action for a command that takes one argument. The action calls f with an
-// API client and that argument. If the argument is missing, the error describes it with the text in
-// what.
+// API client and that argument. The parameter `what` names the argument in the error that reports it
+// as missing.
 func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api.Client, name string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := cmdline.Positional(c, what)

@@ -13,8 +13,8 @@ var featureCommands = []command{
 	{"enable_feature_flag", "[--experimental] [--opt-in] <all | feature_flag>", "checks that the broker has a feature; features are always enabled", 1, 1, 0, connected, enableFeatureFlag},
 }
 
-// featureFlags lists RabbitMQ's flags that ask for nothing that MirrorMQ lacks. They name a feature
-// that is always on, or a detail of RabbitMQ's storage that no client sees.
+// featureFlags lists the RabbitMQ flags whose requirements MirrorMQ meets. Each names a feature that
+// is always on, or a detail of RabbitMQ's storage that no client sees.
 var featureFlags = strings.Fields(`classic_mirrored_queue_version classic_queue_type_delivery_support direct_exchange_routing_v2
 	drop_unroutable_metric empty_basic_get_metric feature_flags_v2 implicit_default_bindings listener_records_in_ets
 	maintenance_mode_status message_containers quorum_queue tracking_records_in_ets user_limits virtual_host_metadata`)

@@ -35,7 +35,7 @@ func ClusterCommand() *cli.Command {
 		ArgsUsage: "[-- FLAGS OF serve]",
 		Description: `Starts brokers b1, b2, … as separate processes on consecutive ports. SIGTERM or
 Ctrl-C stops them all. A second signal kills them, which loses no confirmed
-messages. If you restart a dead broker by hand, it is stopped with the others.
+messages. The signals also stop any dead broker that you have restarted by hand.
 
 Each line of output begins with the broker's name. Brokers print only warnings and
 errors, unless you pass --log-level after --.

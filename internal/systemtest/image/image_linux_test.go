@@ -188,7 +188,7 @@ func TestTheBrokerRefusesRabbitMQsData(t *testing.T) {
 		t.Errorf("the volume holds %q (error %v), want only mnesia", left, err)
 	}
 
-	must(t, os.RemoveAll(p.dir+"/data")) // These are the last two steps of the directions.
+	must(t, os.RemoveAll(p.dir+"/data")) // Follow the last two steps of the instructions that the broker logged.
 	c = p.up()["rabbitmq"].healthy()
 	must(t, run("cp", "testdata/definitions/definitions.json", c.root+"/all.json"))
 	c.prints("rabbitmqctl import_definitions all.json", "")

@@ -44,8 +44,8 @@ func newCage(t *testing.T, bytes int64) *cage {
 	return &cage{bytes: bytes}
 }
 
-// command returns a command that starts inside the cage. files limits how many files the command
-// may open. If it is 0, the command inherits this process's limit.
+// command returns a command that starts inside the cage. The parameter files is the command's limit
+// on open files. If that parameter is 0, the command inherits this process's limit.
 func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	enter := `exec "$@"`
 	if files > 0 {

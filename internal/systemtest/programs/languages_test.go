@@ -21,10 +21,10 @@ type language struct {
 	// toolchain is a command that the program needs. If it is missing, toolchainPackages are installed.
 	toolchain         string
 	toolchainPackages []string
-	// packages are Debian's packages of the library. They replace the page's install commands.
+	// packages are Debian's packages of the library. They replace the install commands from the docs.
 	packages []string
 	// setup holds shell commands that put the library where the program expects it. $INSTALL holds
-	// the page's install commands, and $CHECKOUT the root of this repository.
+	// the install commands from the docs, and $CHECKOUT the root of this repository.
 	setup string
 	// environment holds shell commands that run before the program.
 	environment string
@@ -86,7 +86,8 @@ var apt struct {
 	updated bool
 }
 
-// installDebian installs the packages that are missing, or skips the test if it is not allowed to.
+// installDebian installs the packages that are missing. It skips the test if it can't install them
+// because apt-get is missing or the user is not root.
 func installDebian(t *testing.T, packages []string) {
 	t.Helper()
 	var missing []string
@@ -105,7 +106,7 @@ func installDebian(t *testing.T, packages []string) {
 	apt.Lock()
 	defer apt.Unlock()
 	if !apt.updated {
-		// The update fails while another program runs one. The old lists may still be good enough.
+		// The update fails while another program is updating. The old lists may still be good enough.
 		if output, err := exec.CommandContext(t.Context(), "apt-get", "update", "-qq").CombinedOutput(); err != nil {
 			t.Logf("apt-get update: %v\n%s", err, output)
 		}

@@ -46,8 +46,8 @@ func (r *reader) goOn(c cluster) {
 	if len(c.amqp) == 1 {
 		return
 	}
-	// When brokers stop together, the last ones have no majority left to record that their clients
-	// hold no messages. Any message may therefore be marked as redelivered after the restart.
+	// When brokers stop together, the last ones have no majority, so they can't record that their
+	// clients hold no messages. Any message may therefore be marked as redelivered after the restart.
 	for _, q := range r.queues {
 		for i := range q.Messages {
 			if m := &q.Messages[i]; m.Redelivered == "no" {
