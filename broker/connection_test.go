@@ -494,8 +494,8 @@ func TestRefusedPublishesAreNacked(t *testing.T) {
 	d.ExpectConnectionError(541, "INTERNAL_ERROR - transaction not committed: "+raftgroup.ErrStopping.Error())
 }
 
-// A broker's process may be paused (by SIGSTOP, for example). Afterwards the broker writes buffered
-// deliveries only once the leader confirms that they still belong to the client.
+// A broker's process may be paused (by SIGSTOP, for example). Afterwards the broker holds back its
+// buffered deliveries until the leader confirms that they still belong to the client.
 func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)

@@ -8,7 +8,8 @@ const (
 	// Send sends Action.Message to the broker Action.To, as a datagram on the link that carries the
 	// leaders' heartbeats (beats). The datagram may get lost.
 	Send ActionKind = iota + 1
-	// ForgetLeader calls raft's ForgetLeader. Without that call, this mirror ignores vote requests.
+	// ForgetLeader calls raft's ForgetLeader. Without that call, this mirror's raft still counts on its
+	// old leader, and so ignores vote requests.
 	ForgetLeader
 	// Campaign calls raft's Campaign. If Term is not 0, the election must be for exactly that term.
 	// So if raft's term is below Term-1, the group's owner first raises it to Term-1 (replicate's

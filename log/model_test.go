@@ -32,8 +32,8 @@ type modelGroup struct {
 	life     *life
 }
 
-// life records every entry written to a group since the last Log.Forget of that group. Only the
-// goroutine that runs the random operations changes it.
+// life is the history of a group: every entry written to it since the last Log.Forget of that group.
+// Only the goroutine that runs the random operations changes this history.
 type life struct {
 	ordinal int // how many times the group was forgotten before
 	written map[uint64][]modelEntry
@@ -441,8 +441,8 @@ func (p *player) exact() {
 	}
 }
 
-// failPower returns a hook that simulates a power failure before random steps. All finished writes
-// and a prefix of the pending writes must survive. The hook runs under files.mu.
+// failPower returns a hook that simulates a power failure before randomly chosen disk operations. All
+// finished writes and a prefix of the pending writes must survive. The hook runs under files.mu.
 func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 	return func(step, path string) error {
 		if random.IntN(12) > 0 || p.t.Failed() {

@@ -8,8 +8,8 @@ import (
 
 // The log reserves disk space in two files beside the segments, for use when the disk is full. Each
 // file is as large as a segment and is removed when its space is needed:
-//   - The file startReserve is removed when the log is next opened, which rewrites the newest segment
-//     (tail.go).
+//   - The file startReserve is removed when the log is next opened. Opening needs the space, because
+//     it rewrites the newest segment (tail.go).
 //   - The file releaseReserve is removed as soon as the disk is full. This makes room for the writes
 //     that free space: acks, and the checkpoints that let compaction drop segments.
 //

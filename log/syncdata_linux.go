@@ -13,10 +13,10 @@ import (
 // modification time, because syncing that would force the file system to write its journal.
 //
 // It uses the asynchronous I/O of Linux (io_submit(2) with IOCB_CMD_FDSYNC), so that the goroutine
-// waits as it would for a socket. A thread that blocks in fdatasync holds its processor until Go's
-// monitor thread notices. The blocked thread also makes the monitor poll every 20 µs. In a broker
-// that confirms one message at a time, this overhead cost more than handling the messages. If the
-// kernel lacks or forbids asynchronous I/O, syncData falls back to fdatasync.
+// waits as it would for a socket. A thread that blocks in fdatasync holds its processor (a P of Go's
+// scheduler) until Go's monitor thread notices. The blocked thread also makes the monitor poll every
+// 20 µs. In a broker that confirms one message at a time, this overhead cost more than handling the
+// messages. If the kernel lacks or forbids asynchronous I/O, syncData falls back to fdatasync.
 func syncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -155,7 +155,7 @@ func (a *aioContext) probe() error {
 	return nil
 }
 
-// sync syncs a file and waits for the outcome. ended is false if the sync could not
+// sync syncs a file and waits for the outcome. Its first result is false if the sync could not
 // start.
 func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false

@@ -2,11 +2,11 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// The high-water mark is the highest id that a queue may deliver. The mark runs ahead of deliveries by
-// a margin, so that deliveries don't wait for the log. The ideal margin is the number of messages
-// delivered during one commit. A smaller margin stalls deliveries. With a larger margin, more messages
-// are needlessly flagged as redelivered after a broker is lost. So the margin starts small and doubles
-// whenever a delivery has to wait.
+// The high-water mark is the highest id that a queue may deliver. Raising the mark takes a commit to
+// the log. So that deliveries don't wait for that commit, the mark runs ahead of them by a margin.
+// The ideal margin is the number of messages delivered during one commit. A smaller margin stalls
+// deliveries. With a larger margin, more messages are needlessly flagged as redelivered after a
+// broker is lost. So the margin starts small and doubles whenever a delivery has to wait.
 //
 // The mark is raised as soon as a consumer attaches, so messages that are published later rarely
 // wait. If the queue already has a backlog, the first delivery waits.

@@ -15,8 +15,8 @@ package queue
 // So message 1 is marked as redelivered, like every out-of-order delivery. To keep the order instead,
 // a leader would have to send B nothing until A has received all earlier messages.
 //
-// Requeued messages count as delivered. Each priority is checked separately, since a message of a
-// higher priority may simply have been published later.
+// When this method looks for such ready messages, requeued messages count as delivered. It checks each
+// priority separately, since a message of a higher priority may simply have been published later.
 //
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.

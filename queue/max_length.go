@@ -61,8 +61,8 @@ func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 	}
 }
 
-// dropHeads removes excess messages from the head of queues that are too long. It skips a queue while
-// a consumer could take the messages, and their delivery waits only for a higher high-water mark.
+// dropHeads removes excess messages from the head of queues that are too long. It skips a queue whose
+// messages have a ready consumer and are waiting only for a higher high-water mark.
 func (d *Dispatcher) dropHeads() {
 	kept := d.overLength[:0]
 	left := maxRemovals

@@ -18,7 +18,7 @@ type plan struct {
 	// This is the number of members whose log positions a round waits for. A round always waits for
 	// at least a majority.
 	needed int
-	// If this flag is set, a round campaigns as soon as it has a majority, and ignores the number above.
+	// If this flag is set, a round campaigns as soon as it has a majority, and ignores plan.needed.
 	impatient bool
 }
 

@@ -61,7 +61,7 @@ type Config struct {
 
 	// Handler gets everything that arrives. Required.
 	Handler Handler
-	// HoldBroken lists traffic classes. A broken link of such a class refuses messages with ErrHeld until
+	// HoldBroken lists the traffic classes whose links, once broken, refuse messages with ErrHeld until
 	// Reopen is called. This lets the owner resend lost messages, in order, before any newer ones.
 	HoldBroken []Class
 
@@ -85,9 +85,9 @@ type Config struct {
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// Hellos are the periodic frames that show that a broker is alive. A broker that runs version 0.1.0
-	// ignores hellos that offer detours. Such a broker can therefore come up as a peer only while
-	// Detours returns false.
+	// A broker that runs version 0.1.0 ignores hellos (the periodic frames that show that a broker is
+	// alive) if they offer detours. Such a broker can therefore come up as a peer only while Detours
+	// returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.

@@ -122,7 +122,7 @@ func TestClusterShowsRebalancingProgress(t *testing.T) {
 		t.Errorf("brokers: %+v, want the fake's counts of copies and leaderships, with b3 leaving and allowed to stop", v.Brokers)
 	}
 	if m := v.Groups[1].Rebalance; v.RebalancesLeft != 4 || v.Groups[0].Rebalance != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {
-		t.Errorf("%d moves left, groups: %+v; want 4, and only group 1 leaving b3", v.RebalancesLeft, v.Groups)
+		t.Errorf("%d rebalances remain and the groups are %+v; want 4 remaining, and only group 1 leaving b3", v.RebalancesLeft, v.Groups)
 	}
 }
 

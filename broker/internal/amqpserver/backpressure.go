@@ -137,8 +137,8 @@ func (g *groupWindow) release(size int) {
 }
 
 // tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
-// mustNotWait is true. It reports whether it reserved the bytes. In either case, it adds the caller's
-// local counts (the tally) to the shared counters.
+// mustNotWait is true. It reports whether it reserved the bytes. Whatever the result, it adds the
+// caller's local counts (the tally) to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -168,7 +168,7 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 }
 
 // awaitRoom blocks until a shared window has room, mustNotWait is true, or the connection is
-// ending. It then calls the callback, which claims the room before the next waiter is woken. A
+// ending. It then calls the function take, which claims the room before the next waiter is woken. A
 // timeout of 0 means no timeout. On timeout awaitRoom returns false, and w keeps its place in line.
 func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
 	o.mu.Lock()

@@ -96,8 +96,9 @@ type progress struct {
 	since time.Time
 }
 
-// stalledFor returns the time since count last grew by least or more. If counts is false, the
-// measurement restarts.
+// stalledFor returns the time since the counter (the argument count) last grew significantly; the
+// argument least is the smallest significant growth. If the flag counts is false, the measurement
+// restarts.
 func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
@@ -199,8 +200,8 @@ func (c *connection) freeContents(size int, reserved bool) {
 	contents.wakeNext()
 }
 
-// closeQuietHolders does nothing unless memory is short. It closes connections whose clients have sent
-// almost nothing of a large message for quietTime. Stalled connections call this method periodically.
+// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
+// quietTime, but only if memory is short. Stalled connections call this method periodically.
 func (s *Server) closeQuietHolders() {
 	if s.held.contents.hasRoom() {
 		return

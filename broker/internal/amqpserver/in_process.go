@@ -31,8 +31,8 @@ func (c *connection) isInProcess() bool {
 	return is
 }
 
-// quietHandler logs records below Warn only if debug logging is on. It serves the local ends of links:
-// a failing link reconnects every few seconds, and logs its error itself, once.
+// quietHandler logs records below Warn only if debug logging is on. It is used for the local ends of
+// links, because a failing link reconnects every few seconds. The link logs its own error, once.
 type quietHandler struct{ slog.Handler }
 
 // Enabled implements slog.Handler.

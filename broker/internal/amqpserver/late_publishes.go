@@ -22,11 +22,12 @@ var errUnanswered = errors.New("client keeps sending after connection.close")
 // errEvicted ends a connection whose late publishes are dropped.
 var errEvicted = errors.New("client has left, and a new one needs its place")
 
-// latePublishes accepts publishes that arrive after a connection's channels are closed, on channels
-// that use neither confirms nor transactions. If such publishes were dropped, the client could not
-// find out. There are two cases: the broker closes a connection whose client is not at fault, or the
-// client closed its socket while the broker had paused reading. In both cases, the client published
-// while it saw an open connection. Only the connection's reader uses this type.
+// latePublishes accepts publishes that arrive after a connection's channels are closed. It does so
+// only for channels that use neither confirms nor transactions: if their publishes were dropped, the
+// client could not find out. Publishes arrive late in two cases: the broker closes a connection whose
+// client is not at fault, or the client closed its socket while the broker had paused reading. In
+// both cases, the client published while it saw an open connection. Only the connection's reader
+// uses this type.
 type latePublishes struct {
 	channels map[uint16]*channel
 	bytes    int

@@ -24,8 +24,8 @@ func (ch *channel) basicQos(m *amqp.BasicQos) error {
 	return nil
 }
 
-// sharedPrefetch is basic.qos with global=true: how many deliveries all consumers of a
-// channel may have unacked together.
+// sharedPrefetch implements basic.qos with global=true. It limits the total number of unacked
+// deliveries over all consumers of a channel.
 //
 // Each group enforces the limit separately. If a channel consumes from several groups, the total of
 // their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks

@@ -28,8 +28,8 @@ const (
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. identity is the directory's id. logged is the
-// highest group id in the directory's log, or -1 if the log has no group.
+// OpenLayout reads the layout from the data directory. The argument identity is the directory's id.
+// The argument logged is the highest group id in the directory's log, or -1 if the log has no group.
 //
 // A data directory belongs to one cluster permanently. The requested numbers of copies and groups
 // apply when the cluster is created. Later, only a request for more groups takes effect; other
@@ -164,7 +164,7 @@ func othersData(names, wanted []string) error {
 
 // becomeReplacement makes this broker use its replacement id from the next start on. It stores the
 // member list received from the other brokers. Before format level 1, those brokers send only the
-// numbers of copies and groups, so the member list is nil.
+// numbers of copies and groups, and the argument members is nil.
 func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {

@@ -45,7 +45,7 @@ type LayoutConfig struct {
 //     votes and acks that it gave under its initial id, so it must never use that id again. The
 //     replacement id is built from the identity (the id of the new data directory):
 //
-//     the bits 1 and 0 | slot of the broker, 6 bits | low 56 bits of the identity
+//     binary 10, 2 bits | slot of the broker, 6 bits | low 56 bits of the identity
 //
 // An incarnation identifies a broker's data to the other brokers. It is the replacement id if the
 // broker has one, and otherwise the low 56 bits of the identity.
@@ -65,8 +65,8 @@ type Layout struct {
 // view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// names is ordered by broker number. The field number maps a name to its number. byNumber maps a
-	// number to a one-element list with the name.
+	// The slice names is ordered by broker number. The map number gives each name's broker number, and
+	// byNumber maps a broker number to a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string

@@ -38,9 +38,9 @@ func KeepOpened(data, address, secret string) error {
 	return writeDurably(filepath.Join(data, openedFile), append(content, '\n'))
 }
 
-// WithBackbone returns a standalone broker's member list with its backbone address set. copies is
-// the number of copies per queue once there are enough brokers, and groups is the number of queue
-// groups. For both, 0 selects the default for a cluster.
+// WithBackbone returns a standalone broker's member list, with the backbone address filled in. The
+// argument copies is the number of copies per queue once there are enough brokers, and groups is the
+// number of queue groups. For both, 0 selects the default for a cluster.
 func WithBackbone(m *topology.Members, address string, copies, groups int) (*topology.Members, error) {
 	have := len(m.Groups) - 1
 	switch {

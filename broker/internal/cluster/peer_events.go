@@ -84,8 +84,8 @@ func (c *Cluster) PeerDown(name string) {
 	c.Broker.OnPeerDown(name)
 }
 
-// linksBreakWithin is the longest time between two link failures that count as simultaneous. They
-// count so even if the first link recovers before the last one breaks.
+// linksBreakWithin is the longest time between two link failures that count as simultaneous. The
+// failures count as simultaneous even if the first link recovers before the last one breaks.
 const linksBreakWithin = time.Second
 
 // allLinksBroke reports whether every link to another broker was down at some time in the last

@@ -28,8 +28,8 @@ type peer struct {
 	state peerState
 	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// joined is true if the peer's raft messages show that it joined with its current data, while
-	// the local member list still has an earlier broker of that name.
+	// joined is true if the peer's raft messages show that the peer has not lost its data since it
+	// joined the cluster, although the local member list still has an earlier broker of that name.
 	joined bool
 	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
@@ -50,8 +50,8 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// saving is held while the incarnations are written to their file. saved holds the content of that
-	// file.
+	// The saving mutex is held while the incarnations are written to their file. The saved map holds
+	// the content of that file.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -132,8 +132,8 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	return admitted
 }
 
-// hearsJoined reports whether the raft id proves that a seemingly wiped peer has in fact joined with
-// its current data. If so, it sets peer.joined.
+// hearsJoined reports whether the raft id proves that a seemingly wiped peer has in fact joined the
+// cluster and kept its data since. If so, it sets peer.joined.
 func (p *peers) hearsJoined(name string, id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,8 +173,8 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// names returns the members for which match returns true, ordered by broker number. self is true for
-// this broker.
+// names returns the members for which match returns true, ordered by broker number. The argument
+// self tells match whether the member is this broker.
 func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

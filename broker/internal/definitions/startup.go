@@ -30,7 +30,8 @@ type StartupConfig struct {
 	File *File
 	// Hash is passed on as Options.Hash, and NewUser as Options.New.
 	Hash, NewUser string
-	// Then is called once the file is in effect, which may be after Load has returned. It may be nil.
+	// Then is an optional callback. It is called once the file is in effect, which may be after Load
+	// has returned.
 	Then func(context.Context) error
 }
 
@@ -41,7 +42,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 	for _, p := range f.File.Policies {
 		level = max(level, p.Is.FormatLevel())
 	}
-	wanted := level // Links don't hold the file back: below their level they are stored, but stay stopped.
+	wanted := level // Links never postpone the file: below LinkLevel they are stored, but stay stopped.
 	if f.File.HasLinks() {
 		wanted = max(level, topology.LinkLevel)
 	}
@@ -67,7 +68,8 @@ func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 		return err
 	}
 	s.Metadata.View(func(t *topology.State) {
-		// If another broker has just applied the file, creating the first user may have undone a part of it.
+		// If NewUser is set, apply the whole file even if another broker has just applied it: creating
+		// the first user may have undone a part of the file.
 		if t.Definitions() != o.Hash || f.NewUser != "" {
 			return
 		}

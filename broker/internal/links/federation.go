@@ -15,10 +15,10 @@ import (
 )
 
 // purposeArgument marks the queues and exchanges that a link declares for its own use. A policy never
-// federates them, or two clusters would federate each other's helpers without end.
+// federates these helpers. Otherwise two clusters would federate each other's helpers without end.
 const purposeArgument = "x-internal-purpose"
 
-// renameAdvice ends the errors about equal names of clusters.
+// renameAdvice is the last part of the errors which report that two clusters have the same name.
 const renameAdvice = "Choose a name such as east, and run this on a broker of this cluster: mirrormq rabbitmqctl set_cluster_name east"
 
 // Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
@@ -26,7 +26,8 @@ type Watcher interface {
 	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
 	AwaitNext(ctx context.Context, applied uint64) error
 	// AwaitDemand waits until a queue's consumers start or stop waiting for messages, and returns
-	// whether they wait. It may also return known, the answer that the caller already has.
+	// whether they wait. The argument known is the answer that the caller already has; AwaitDemand
+	// may also return that same answer.
 	AwaitDemand(ctx context.Context, vhost, queue string, known bool) (bool, error)
 }
 
@@ -68,8 +69,8 @@ func federationLinks(s *topology.State) (list []*federationLink) {
 	return list
 }
 
-// linksOf returns the links of one exchange or queue. A set may name an upstream several times, with
-// different sources. The ids of the later links then include the source.
+// linksOf returns the links of one exchange or queue. An upstream set may name the same upstream
+// several times, with different sources. The ids of the later links then include the source.
 func linksOf(kind, name string, here topology.Site, upstreams []upstream) (list []*federationLink) {
 	for _, u := range upstreams {
 		l := &federationLink{upstream: u, here: here, source: cmp.Or(u.exchange, name)}
@@ -158,7 +159,7 @@ func (l *federationLink) checkTrust(a *Attempt) (err error) {
 	return err
 }
 
-// pump returns a pump with the upstream's settings. rewrite is as in Pump.
+// pump returns a pump with the upstream's settings. For the argument rewrite, see Pump.Rewrite.
 func (l *federationLink) pump(from, to *End, queue string, rewrite func(*amqp.Delivery, *Outgoing) bool) *Pump {
 	return &Pump{
 		From: from, To: to, Queue: queue, ConsumerTag: l.consumerTag, Prefetch: l.prefetch, AckMode: l.ackMode,

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// These headers instruct the broker that a message is published to.
+// These headers are instructions for the broker to which a message is published.
 const (
 	producerHeader  = "x-producer"
 	sequenceHeader  = "x-producer-sequence"
@@ -24,10 +24,11 @@ const (
 // window, so the destination never refuses a message as too old, however late the message comes.
 const idsPerProducer = queue.ProducerWindow
 
-// once makes the publishes of one attempt idempotent. It derives each publish's producer and
-// sequence number from the message's entry.Identity, so every broker that runs the link sends the
-// same values. A wrong match would lose a message. So a message without a trusted identity gets no
-// producer, and may arrive twice.
+// once is a set of hooks that make the publishes of one attempt idempotent. It derives each
+// publish's producer and sequence number from the message's entry.Identity, so every broker that
+// runs the link sends the same values. If two different messages got the same values, one would be
+// lost as a duplicate. So a message without a trusted identity gets no producer, and may arrive
+// twice.
 //
 // The pump calls consumerArguments before it consumes. For each message it calls take before any
 // rewriting, and mark just before the publish. Only one goroutine may call take and mark.
@@ -37,7 +38,8 @@ type once struct {
 	// scope holds the link's identity and its destination. A group detects duplicates across all its
 	// queues, so a message that goes to another destination needs another producer.
 	scope string
-	// producer is the name for the ids of one block and origin; it is kept for the next message.
+	// producer is the producer name for one origin and one block of idsPerProducer message ids. It is
+	// kept for the next message.
 	producer string
 	origin   []byte
 	block    entry.MessageID
@@ -50,7 +52,7 @@ type stamp struct {
 }
 
 // newOnce returns the hooks for an attempt. source and destination are the server properties of the
-// two ends. confirms says that the link acks a message only after its confirm.
+// two ends. If confirms is true, the link acks a message only after the destination confirmed it.
 func newOnce(a *Attempt, source, destination amqp.Table, confirms bool) *once {
 	var to httpapi.LinkEnd
 	a.Update(func(l *httpapi.Link) { to = l.Destination })
@@ -94,8 +96,9 @@ func (o *once) take(headers amqp.Table) stamp {
 }
 
 // mark returns the headers to publish, and may change the given table. Every link must call mark,
-// even a link that is not exactly once. The message's own headers were meant for the source, and
-// could make the destination drop the message, or refuse it for ever:
+// even a link that is not exactly once. The producer and ack quorum headers that a message arrives
+// with were meant for the source. They could make the destination drop the message, or refuse it
+// for ever:
 //   - All publishes of a link have one user, so the producers of different users would collide. A
 //     message that comes late would also lie below its producer's window.
 //   - A numeric ack quorum may exceed the destination's number of copies.

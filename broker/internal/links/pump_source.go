@@ -32,7 +32,7 @@ func (p *Pump) openSource(a *Attempt) (*consumer, error) {
 		return nil, err
 	}
 	var destination amqp.Table
-	if p.To != nil { // A shovel to an AMQP 1.0 broker has no End there.
+	if p.To != nil { // p.To is nil if the shovel's destination is an AMQP 1.0 broker.
 		destination = p.To.Connection.Properties
 	}
 	once := newOnce(a, p.From.Connection.Properties, destination, p.AckMode == OnConfirm)
@@ -90,7 +90,7 @@ func headerFrameSize(p *amqp.Publishing) int {
 
 // fieldSize returns an upper bound for the encoded size of a header's value.
 func fieldSize(value any) int {
-	size := 10 // the length of the name, the type, and a number or a length
+	size := 10 // the name's length byte, the type byte, and up to 8 bytes for a number or a length
 	switch v := value.(type) {
 	case string:
 		size += len(v)
@@ -108,7 +108,8 @@ func fieldSize(value any) int {
 	return size
 }
 
-// cancel does not wait, because cancel-ok may lie behind messages that the socket does not read yet.
+// cancel does not wait for cancel-ok, because that reply may be queued behind messages that the
+// socket is not reading yet.
 func (c *consumer) cancel() {
 	c.goroutines.Go(func() { _ = c.Cancel(c.tag, false) }) // An error closes the channel, which the pump sees.
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Drain implements admin.Source. It returns once the change is committed; Groups shows the
-// progress.
+// Drain implements admin.Source. It returns once the change is committed. The method Groups shows
+// the progress of the drain.
 func (s *Source) Drain(ctx context.Context, name string) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Drain(m, name, false) })
 }
@@ -120,8 +120,9 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	return err
 }
 
-// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. A group that
-// has no majority would be lost, because it has no leader, and only a leader can add new copies.
+// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. Such a
+// removal loses each group that has a copy on that broker and lacks a majority: the group has no
+// leader, and only a leader can add new copies.
 func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	if name == s.Name || s.Membership.Trusted(name) {
 		return nil

@@ -26,12 +26,12 @@ func (m *Store) Members() (members *topology.Members) {
 	return members
 }
 
-// ErrNoMembers is returned below format level 1, where the topology has no member list.
+// ErrNoMembers is returned while the format level is below 1: the topology has no member list then.
 var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
 
-// ChangeMembers replaces the member list with the result of the callback. If the list was updated
-// concurrently, ChangeMembers calls the callback again. If the callback returns a nil list or an
-// error, ChangeMembers changes nothing and returns the callback's error.
+// ChangeMembers replaces the member list with the result of the function change. If the list was
+// updated concurrently, change is called again. If change returns a nil list or an error,
+// ChangeMembers leaves the member list alone and returns that error, if any.
 func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
 	for {
 		known := m.Members()

@@ -111,7 +111,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
-	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // In this order, b2 and b3 would each hand leadership to the other first.
+	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // With b1 listed last, b2 and b3 would each be the other's first choice as the next leader.
 	c.Post("b1", "drain", httpapi.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
 	c.Post("b1", "drain", httpapi.Member{Broker: "b2"}, 200)

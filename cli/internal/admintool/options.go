@@ -113,8 +113,8 @@ func parseCommandLine(args []string) (given options, words []string, err error) 
 	return given, append(words, args...), nil
 }
 
-// complete merges the defaults, the configuration file, the command line and --base-uri, in that
-// order.
+// complete merges the defaults, the configuration file, the command line and --base-uri. Each of
+// these sources overrides the ones before it.
 func complete(given options) (options, error) {
 	o := options{}
 	for _, option := range rabbitmqadmin.Options {

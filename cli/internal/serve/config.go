@@ -135,8 +135,9 @@ var (
 	loneDash = regexp.MustCompile(`(?m)^([\w-]+: +)-( +#.*)?$`)
 )
 
-// plainYAML fixes two common mistakes. It replaces the no-break spaces of text copied from web
-// pages, and quotes the dash in "amqps: -". Line numbers don't change.
+// plainYAML fixes two common mistakes. It replaces the no-break spaces in text that was copied from
+// web pages. It also puts quotes around the dash in "amqps: -", which YAML would read as the start
+// of a list. Line numbers don't change.
 func plainYAML(text []byte) []byte {
 	text = keyWithBlanks.ReplaceAllFunc(text, func(b []byte) []byte { return otherBlanks.ReplaceAll(b, []byte(" ")) })
 	text = lastBlanks.ReplaceAll(text, nil)

@@ -67,7 +67,7 @@ type bed struct {
 	cluster *testcluster.Cluster
 	// Each load (a set of clients) has its own queue. The queues are named "of b1", "of b2" and so on.
 	loads []*testcluster.Load
-	// restarted is true if clients have lost their connections, so redeliveries are expected.
+	// restarted is true if clients have lost their connections. In that case redeliveries are expected.
 	restarted bool
 }
 
@@ -180,8 +180,8 @@ func (b *bed) must(err error) {
 	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
 
-// during calls the given function to change the network. It fails the test if any client stalls
-// within the given time after the change.
+// during is a test step: it calls the given function, which changes the network. It fails the test
+// if any client stalls within the given time after the change.
 func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	b.t.Helper()
 	for _, l := range b.loads {

@@ -105,8 +105,8 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// interrupt sends SIGINT, which Wine delivers as Ctrl-C. A program that doesn't handle Ctrl-C exits
-// with an error.
+// interrupt sends SIGINT, which Wine delivers as Ctrl-C. It expects exit code 0, because a program
+// that doesn't handle Ctrl-C exits with an error.
 func (b *broker) interrupt(t *testing.T) {
 	t.Helper()
 	if err := b.cmd.Process.Signal(syscall.SIGINT); err != nil {
