@@ -3,7 +3,7 @@ package elect
 import "time"
 
 const (
-	// backoffMemory is how long the count of useless changes of leader lasts after the last such change.
+	// backoffMemory is how long useless changes of leader are remembered, counted from the last one.
 	backoffMemory = 30 * time.Second
 	// maxBackoffDoublings bounds how often a wait doubles.
 	maxBackoffDoublings = 4
@@ -16,7 +16,7 @@ const (
 // A change counts as useless unless the backbone later reports the former leader as unreachable.
 type backoff struct {
 	useless int
-	// from is the leader that the last change replaced. at is the time of that change.
+	// These fields describe the last change: the leader that it replaced, and its time.
 	from string
 	at   time.Time
 }

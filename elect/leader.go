@@ -17,10 +17,10 @@ type leader struct {
 	quiescent bool
 	// since is when this broker learned of the leader.
 	since time.Time
-	// heardAt is when the leader was last heard or, without a leader, when leadership was lost.
+	// heardAt is when the leader was last heard. If there is no leader, it is when leadership was lost.
 	heardAt time.Time
-	// silentSince equals heardAt, unless this broker was paused after heardAt. In that case it is the
-	// end of the pause. Invariant: silentSince >= heardAt.
+	// silentSince equals heardAt, unless this broker was paused after heardAt. In that case silentSince
+	// is the end of the pause. Invariant: silentSince >= heardAt.
 	silentSince time.Time
 	// routeLostAt is when the backbone lost the route to the leader. It is zero if this broker has
 	// heard from the leader since then.

@@ -20,9 +20,9 @@ type queue struct {
 		bytes   int    // total size of the waiting and taken appends
 		count   int
 		closed  bool
-		// progress is the time when the writer last finished a batch, relative to queue.created. slowest
-		// is the longest time that a batch has recently taken. A batch's time is measured from the end of
-		// the previous batch or from the arrival of the oldest item, whichever is later.
+		// progress is the time when the writer last finished a batch, relative to queue.created. The field
+		// slowest is the longest time that a batch has recently taken. A batch's time is measured from the
+		// end of the previous batch or from the arrival of the oldest item, whichever is later.
 		progress, slowest time.Duration
 	}
 }
@@ -86,8 +86,8 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns all waiting appends. It reuses the given slice to collect later appends. closed is
-// true if no more appends will come.
+// take returns all waiting appends. It reuses the given slice to collect later appends. The result
+// closed is true if no more appends will come.
 func (q *queue) take(empty []item) (items []item, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -120,8 +120,8 @@ func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	return 0, false
 }
 
-// noteProgress records that the writer has just finished some work. since is when the wait for that
-// work began. REQUIRES: mu held.
+// noteProgress records that the writer has just finished some work. The second argument is the time
+// at which the wait for that work began. REQUIRES: mu held.
 func (q *queue) noteProgress(now, since time.Duration) {
 	forgotten := min(1, float64(now-q.mu.progress)/float64(slowestMemory))
 	q.mu.slowest = max(now-since, q.mu.slowest-time.Duration(forgotten*float64(q.mu.slowest)))

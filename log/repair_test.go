@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// tailed makes a log of synced entries 1…3, followed by one batch of two entries. It returns the
-// directory, the newest segment's bytes, and the offset of that batch. The directory is a copy made
+// The helper tailed makes a log of synced entries 1…3, followed by one batch of two entries. It returns
+// the directory, the newest segment's bytes, and the offset of that batch. The directory is a copy made
 // while the log is open, so no record of kindSynced follows the last batch.
 func tailed(t *testing.T) (dir string, tail []byte, batch int) {
 	t.Helper()
@@ -173,7 +173,7 @@ func TestAfterACleanCloseEveryFlippedByteIsRefused(t *testing.T) {
 	}
 }
 
-// sealed makes a log of several segments and closes it.
+// The helper sealed makes a log of several segments and closes it.
 func sealed(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -53,7 +53,7 @@ func link(name, target string) layerEntry {
 func image(r *release, out string) ([]string, error) { return r.saveImage(out, "", r.plainContent) }
 
 // saveImage builds one multi-architecture image, as a tar of an OCI layout that skopeo, podman and
-// others can read. The suffix ends the image's tag and the name of its file.
+// others can read. The suffix is added to the image's tag and to the name of its file.
 func (r *release) saveImage(out, suffix string, content imageContent) ([]string, error) {
 	index := v1.ImageIndex(mutate.IndexMediaType(empty.Index, types.OCIImageIndex))
 	for _, p := range r.programs {

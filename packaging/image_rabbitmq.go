@@ -19,15 +19,15 @@ import (
 const rabbitmqUser = 999
 
 // toolPackages provide the image's shells and tools. /bin/sh is dash, as in RabbitMQ's image,
-// because scripts rely on its echo. BusyBox's nc lacks -z, which health checks use. base-files has
-// the texts of the licenses.
+// because scripts rely on how dash's echo behaves. BusyBox's nc lacks -z, which health checks use.
+// The package base-files has the texts of the licenses.
 var toolPackages = []string{"base-files", "bash-static", "busybox-static", "dash", "libc6", "netcat-traditional"}
 
 // loaders has the path of the dynamic loader for each processor.
 var loaders = map[string]string{"amd64": "lib64/ld-linux-x86-64.so.2", "arm64": "lib/ld-linux-aarch64.so.1"}
 
 // applets are the BusyBox commands that get a link. The list is fixed, because the build can't run
-// another processor's BusyBox to ask it.
+// a BusyBox for another processor to ask which commands it has.
 const applets = `[ awk base64 basename cat chgrp chmod chown clear cmp cp cut date dd df diff dirname dos2unix du echo egrep env
 	expr false fgrep find free getopt grep groups gunzip gzip head hexdump hostname id ip kill less ln ls md5sum mkdir mkfifo mktemp
 	more mv netstat nl nproc nslookup od paste pidof ping printf ps pwd readlink realpath rm rmdir sed seq setsid sha1sum sha256sum
@@ -70,8 +70,8 @@ func rabbitmqImage(r *release, out string) (names []string, err error) {
 func (r *release) sourcesArchive() string { return "mirrormq_" + r.version + "_tool-sources.tar" }
 
 // toolSources writes the archive of the tools' source packages, which the GPL requires of anyone who
-// distributes the image. A link to Debian's mirrors would not do, because those drop superseded
-// versions. This kind is not a default, because some mirrors lack sources.
+// distributes the image. A link to Debian's mirrors would not do, because the mirrors drop superseded
+// versions. The archive is not built by default, because some mirrors lack sources.
 func toolSources(r *release, out string) ([]string, error) {
 	if len(r.toolSources) == 0 {
 		return nil, errors.New("no image with tools was built: list the kind image-rabbitmq before this one")
@@ -96,8 +96,8 @@ func (r *release) imageSBOM(out string, p program, vendor string, packages []sys
 	return saveSBOM(out, r.name(p)+"_image-rabbitmq", r.contents(p, parts))
 }
 
-// rabbitmqConfig returns how a container runs the image. It starts as root, and the entry point
-// switches to the user rabbitmq.
+// rabbitmqConfig returns the settings with which a container runs the image. The container starts as
+// root, and the entry point switches to the user rabbitmq.
 func rabbitmqConfig() v1.Config {
 	return v1.Config{
 		Entrypoint: []string{"docker-entrypoint.sh"}, Cmd: []string{"rabbitmq-server"},

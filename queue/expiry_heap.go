@@ -2,8 +2,8 @@ package queue
 
 import "container/heap"
 
-// maxRemovals bounds how many messages a call of Removable removes for one cause, so that a
-// large backlog that expires at once doesn't hold up the group.
+// maxRemovals bounds how many messages a call of Removable removes for one cause. Without the bound,
+// the group would stall when a large backlog expires all at once.
 const maxRemovals = 1 << 16
 
 // expiryHeap orders the queues with expiring messages by the time at which Removable must next check
@@ -119,8 +119,8 @@ func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
 	d.noteRemovable(dq, id, why)
 }
 
-// scheduleExpiry makes Removable check the queue when the first ready message of any priority
-// expires. It must be called whenever that message may have changed.
+// scheduleExpiry makes Removable check the queue as soon as the first ready message of some priority
+// level expires. It must be called whenever a level's first ready message may have changed.
 func (d *Dispatcher) scheduleExpiry(dq *dispatchQueue) {
 	at := int64(never)
 	for rank := range dq.ranks() {

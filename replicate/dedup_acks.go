@@ -10,9 +10,9 @@ type ack struct{ to, term, index uint64 }
 // one that carries only a commit index. When publishes come one at a time, half of all responses
 // are duplicates, and each costs both brokers a dozen goroutine hand-offs.
 //
-// Dropping a duplicate is safe. A leader that lost the first response, or is probing, sends entries
-// or a heartbeat before it needs another response. Either message resets lastAck, so the next
-// response is sent.
+// Dropping a duplicate is safe. If the first response was lost, or the leader is probing, the leader
+// sends entries or a heartbeat before it needs another response. Either message resets lastAck, so the
+// next response is sent.
 func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return false

@@ -30,13 +30,13 @@
 //   - A response that raft attaches to a write is delivered once that write and all
 //     writes before it are durable. Such responses are the answers to appends and to vote
 //     requests, and the leader's acknowledgement of its own copy. A response without a write
-//     of its own waits for the writes that were handed over before it.
+//     of its own waits for all writes that the Node has already passed to the log.
 //   - A new term or vote needs its own write. A new commit index does not: it is stored
 //     with the next write (section 3.8 of the Raft thesis lists the commit index as volatile).
 //   - An entry is applied once it is committed, and durable on this member.
-//   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, the entry
-//     must be on this member's disk, be on enough disks as reported by mirrors in this term, or be
-//     committed.
+//   - ConfirmedIndex decides when a proposal is confirmed. Depending on the ack quorum, one of three
+//     conditions must hold: the entry is on this member's disk; it is on enough disks, according to
+//     the mirrors' reports in this term; or it is committed.
 //   - A fence makes a member refuse the leaders of earlier terms. It is stored as a term: see Fence.
 //
 // # Messages to mirrors
@@ -67,7 +67,7 @@
 //
 // # Elections
 //
-// raft holds the elections. Package elect decides when an election is due and which member should
+// raft runs the elections. Package elect decides when an election is due and which member should
 // win. That package uses ForgetLeader, Campaign, RaiseTerm, Fence and DisableElectionTimeout
 // (election_control.go). None of these can make raft elect a member that lacks a committed entry.
 // If the process has been paused, the owner calls Paused before anything else. Before the owner

@@ -19,7 +19,7 @@ import (
 // sent. Until then Storage returns errNotYet. On that error, raft concludes that the mirror needs a
 // snapshot. It finds no snapshot, and retries later with its state unchanged.
 //
-// This is called pacing. If a commit needs the ack of a paced mirror, it still does not wait long, for
+// This is called pacing. Even a commit that needs the ack of a paced mirror does not wait long, for
 // two reasons. First, only entries that are already committed are paced. Second, pacing holds entries
 // back only to protect the traffic of publishers, and there is no such traffic while nothing commits.
 
@@ -30,7 +30,7 @@ const (
 	// queued behind that message. An entry that is larger than this is still sent whole.
 	feedPiece = 256 << 10
 	// feedAhead is how many bytes are read ahead for one mirror; feedRead is the size of one read.
-	// Both exceed the bytes that may be sent between two requests from raft.
+	// Both are larger than the amount that may be sent between two of raft's requests for entries.
 	feedAhead = 8 << 20
 	feedRead  = 2 << 20
 	// maxFeeds bounds the number of mirrors for which entries are read ahead.
@@ -78,9 +78,9 @@ func (f *feed) drop(n int) {
 // feeds holds the feeds of all mirrors, the most recently used last.
 type feeds []*feed
 
-// at returns the feed that begins at the given index, and creates it if needed. If there are maxFeeds
-// feeds already, the least recently used feed is evicted. After a lost response, raft asks again for
-// entries that the mirror's feed has already dropped. Such a request also creates a new feed.
+// The at method returns the feed that begins at the given index, and creates it if needed. If there are
+// maxFeeds feeds already, the least recently used feed is evicted. After a lost response, raft asks again
+// for entries that the mirror's feed has already dropped. Such a request also creates a new feed.
 func (fs *feeds) at(index uint64, tick uint64) *feed {
 	list := *fs
 	f := &feed{next: index}
@@ -95,7 +95,7 @@ func (fs *feeds) at(index uint64, tick uint64) *feed {
 	return f
 }
 
-// paced returns entries from lo on for a mirror that is far behind, or errNotYet.
+// The paced method returns entries for a mirror that is far behind, starting at index lo, or errNotYet.
 func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	maxSize = min(maxSize, feedPiece)
 	if entries, size := take(s.ring.entry, lo, hi, maxSize); size > 0 {

@@ -34,7 +34,7 @@ func (e *Error) At(id MethodID) *Error {
 }
 
 // OnConnection returns a copy of e that closes the connection. Use it for errors on channel 0. For
-// example, a refused login has code 403, although on other channels that code closes only the channel.
+// example, a refused login must close the connection, but its code 403 normally closes only a channel.
 func (e *Error) OnConnection() *Error {
 	c := *e
 	c.Connection = true

@@ -118,9 +118,9 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 	}
 }
 
-// awaitArrival waits until the receiver has the given total of messages. On a busy machine the path
-// may change again, and some messages may be lost. The sender r then sees LinkBroken and sends
-// replacements. broken is the number of LinkBroken calls before the messages were sent.
+// awaitArrival waits until the receiver has the given total of messages from r. On a busy machine the
+// path may change again, and some messages may be lost. In that case r sees LinkBroken and sends
+// replacements. The argument broken is the number of LinkBroken calls before the messages were sent.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name

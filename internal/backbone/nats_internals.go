@@ -129,8 +129,8 @@ func (b *Backbone) checkInterval() time.Duration {
 	return idleRouteCheck
 }
 
-// watchRoutes makes all changes to the running server. It follows changes of address, redials
-// forgotten brokers, and restarts the server if it has a dead route.
+// watchRoutes makes all changes to the running server. It updates the routes when a broker's address
+// changes, redials forgotten brokers, and restarts the server if the server has a dead route.
 //
 // The server checks a new route connection and registers it later. If the connection closes in
 // between, as happens on an overloaded machine, it stays registered as a dead route. The server then
@@ -280,8 +280,8 @@ const askerName = "asks-to-join-"
 
 // route is a connection to a broker's NATS server. It behaves like another server of that cluster
 // (docs.nats.io, "NATS Cluster Protocol"). Ask uses a route, for the class Beats only, instead of
-// running a server. This lets Ask wait until the connection is registered before closing it. A
-// connection closed earlier may stay registered forever (see watchRoutes), and the other broker
+// running a server. With its own route, Ask can wait until the connection is registered before closing
+// it. A connection closed earlier may stay registered forever (see watchRoutes), and the other broker
 // would have to break all its links to clear that registration.
 type route struct {
 	net.Conn
@@ -312,7 +312,7 @@ func openRoute(ctx context.Context, c Config, address string) (*route, error) {
 	return r, nil
 }
 
-// until makes reads and writes fail once ctx ends. The returned function stops watching ctx.
+// The until method makes reads and writes fail once ctx ends. The returned function stops watching ctx.
 func (r *route) until(ctx context.Context) (release func()) {
 	_ = r.SetDeadline(time.Time{})
 	stop := context.AfterFunc(ctx, func() { _ = r.SetDeadline(time.Unix(1, 0)) })

@@ -11,9 +11,9 @@ import (
 
 // TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
 // while routes break, drop bytes or stall. A link's messages must arrive in order and at most once.
-// If a message is lost, the receiver must get LinkReset before the next message, and the sender must
-// get LinkBroken after it sent the lost message. MIRRORMQ_SEED repeats a run's random choices, but
-// not its timing. MIRRORMQ_DURATION sets the length of the run.
+// If a message is lost, the receiver must get LinkReset before the next message. The sender must get
+// LinkBroken at some time after sending the lost message. MIRRORMQ_SEED repeats a run's random choices,
+// but not its timing. MIRRORMQ_DURATION sets the length of the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	t.Parallel()
 	seed, duration := uint64(time.Now().UnixNano()), 6*time.Second

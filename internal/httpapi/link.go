@@ -67,7 +67,7 @@ func (l *Link) Compare(other *Link) int {
 	return cmp.Or(cmp.Compare(l.Vhost, other.Vhost), cmp.Compare(l.Kind, other.Kind), cmp.Compare(l.Name, other.Name), cmp.Compare(l.Upstream, other.Upstream))
 }
 
-// String names the link for people.
+// String returns a human-readable name for the link.
 func (l *Link) String() string {
 	if l.Upstream != "" {
 		return fmt.Sprintf("federated %s '%s' from '%s' in vhost '%s'", l.Kind, l.Name, l.Upstream, l.Vhost)

@@ -9,9 +9,9 @@ import (
 // Matcher matches names against regular expressions written for RabbitMQ. Such expressions often use
 // a lookahead. For example, ^(?!amq\.).* matches all names except the broker's own.
 //
-// RE2 has no lookaheads. Engines that have them can take unbounded time, so brokers might reach
-// different results. Matcher therefore splits off the lookaheads at the start of each alternative,
-// and matches them as separate expressions at the same position. It does not support
+// RE2 has no lookaheads. Engines that have them can take unbounded time, and a timeout could give
+// different results on different brokers. Matcher therefore splits off the lookaheads at the start of
+// each alternative, and matches them as separate expressions at the same position. It does not support
 // backreferences, or lookaheads in any other place: NewMatcher returns an error for them.
 type Matcher struct{ alternatives []alternative }
 
@@ -23,7 +23,7 @@ type alternative struct {
 	anywhere bool             // the match may begin at any position of the name
 }
 
-// NewMatcher compiles an expression. The limit maxSteps is explained at the function Compile.
+// NewMatcher compiles an expression. See Compile for the meaning of maxSteps.
 func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	if !strings.Contains(text, "(?=") && !strings.Contains(text, "(?!") {
 		whole, err := Compile(text, maxSteps)

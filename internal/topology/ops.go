@@ -280,8 +280,8 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 
 // AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
 // boot (one run of the broker). No real boot has the number 0, so passing 0 deletes all of them.
-// Only the first broker's in-memory queues count as volatile (see Queue.Volatile), so today's brokers
-// use AppendDeleteQueue instead. O(queues).
+// Only the in-memory queues of broker number 1 count as volatile (see Queue.Volatile), so brokers
+// now use AppendDeleteQueue instead. O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }
@@ -296,7 +296,8 @@ func AppendDeleteOwned(dst []byte, owner string) []byte {
 // AppendForgetTransient instead.
 func AppendDeleteTransient(dst []byte) []byte { return append(dst, byte(opDeleteTransient)) }
 
-// appendTable finishes the op in d with its table. On an error it returns the original dst.
+// appendTable appends the table to d, which holds an unfinished op. On an error it returns the
+// original dst.
 func appendTable(dst, d []byte, t amqp.Table) ([]byte, error) {
 	d, err := amqp.AppendTable(d, t)
 	if err != nil {

@@ -81,7 +81,7 @@ func (s *Server) alarm() string {
 func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) error {
 	user := viewerOf(r).name
 	if user == "" { // The AMQP server would count an empty user name as a wrong password.
-		return fmt.Errorf("%w: this needs a user with permissions in the virtual host: the data directory's token has none", httpapi.ErrForbidden)
+		return fmt.Errorf("%w: this needs a user with permissions in the virtual host: the data directory's token has no such permissions", httpapi.ErrForbidden)
 	}
 	socket, err := s.config.Source.Connect(remoteAddr(r), user)
 	if err != nil {

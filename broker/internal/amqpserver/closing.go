@@ -118,7 +118,7 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 }
 
 // checkHangup checks whether the client has hung up. It is called every watchInterval while the connection
-// is stalled. n numbers the calls during one stall, starting at 0.
+// is stalled. The argument n counts the calls during one stall, starting at 0.
 func (c *connection) checkHangup(n int) {
 	if hungUp(c.socket) {
 		c.outbox.clientHasLeft()

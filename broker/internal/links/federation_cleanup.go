@@ -10,7 +10,7 @@ import (
 )
 
 // cleanUp deletes the upstream queue and the internal exchanges of an exchange link that was removed
-// or changed, unless a current link continues with that queue.
+// or changed. It keeps them if a current link still uses that queue.
 func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
 	if slices.ContainsFunc(l.successors(a), l.sharesQueueWith) {
 		return nil
@@ -21,7 +21,8 @@ func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
 	return nil
 }
 
-// successors returns the current links that bring the same source exchange to the same exchange.
+// successors returns the current links that have the same source exchange and the same destination
+// exchange as this link.
 func (l *federationLink) successors(a *Attempt) (list []*federationLink) {
 	a.Config.Metadata.View(func(s *topology.State) { list = federationLinks(s) })
 	return slices.DeleteFunc(list, func(next *federationLink) bool {
@@ -29,8 +30,9 @@ func (l *federationLink) successors(a *Attempt) (list []*federationLink) {
 	})
 }
 
-// sharesQueueWith reports whether a successor needs the link's queue, as far as the settings show. An
-// upstream that has become invalid keeps its queue, because somebody will probably repair it.
+// sharesQueueWith reports whether a successor needs the link's queue, as far as the settings show. If
+// an upstream's settings have become invalid, its queue is kept, because somebody will probably
+// correct the settings.
 func (l *federationLink) sharesQueueWith(next *federationLink) bool {
 	if next.problem != "" {
 		return next.name == l.name
@@ -88,7 +90,7 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 		}
 		end, err := (&Attempt{ID: next.id, Owner: next.owner, Config: a.Config}).Dial(ctx, next.uris)
 		if err != nil && (next.name == l.name || ctx.Err() != nil) {
-			return nil, err // A typing error in the new URI must not cost the waiting messages.
+			return nil, err // The waiting messages must not be lost because of a typo in the new URI.
 		}
 		if err == nil {
 			there := siteOf(end)
@@ -100,8 +102,8 @@ func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topol
 	return nil, nil
 }
 
-// handOver empties the link's queue after this cluster was renamed. The successor's queue has another
-// name. Messages that arrive while both queues are bound are passed twice.
+// handOver empties the link's queue after this cluster was renamed. The successor's queue has a
+// different name. Messages that arrive while both queues are bound are forwarded twice.
 func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, next *federationLink) error {
 	found, err := from.findQueue(next.upstreamQueue(from.Vhost))
 	if err != nil {

@@ -24,20 +24,20 @@ type Spec struct {
 	ReconnectDelay time.Duration
 	// Problem, if set, keeps the link from running, and appears in the link's status.
 	Problem string
-	// Finite is set if the link ends by itself, and would repeat work on another broker. Such a link
-	// is never moved only to even out the load.
+	// Finite is set if the link ends by itself, and would repeat work if it moved to another broker.
+	// Such a link is never moved only to even out the load.
 	Finite bool
 	// Unlisted hides the link from Engine.Planned and Engine.Statuses.
 	Unlisted bool
-	// OwningSet names the upstream set whose owner a federation link has. If it is "", the link has the
-	// upstream's owner.
+	// OwningSet names the upstream set from which a federation link takes its owner. If it is "", the
+	// link takes its owner from the upstream.
 	OwningSet string
 	// Describe holds the fixed fields of the status: the source and the destination, without secrets.
 	// The engine fills in the link's identity, broker, owner and state.
 	Describe httpapi.Link
 	// Run makes one attempt, and must return soon after ctx ends. Its error appears in the log and in
 	// the status, so the error must hold no secrets. If Run returns nil before ctx ends, a shovel or
-	// a move is finished, and the engine deletes its parameter.
+	// a move is finished, and the engine deletes the parameter that defines the link.
 	Run func(ctx context.Context, a *Attempt) error
 	// CleanUp, if not nil, is called on the link's broker after the link was removed or its Settings have
 	// changed. The changed link may already run. After an error the engine calls CleanUp again.
@@ -85,10 +85,11 @@ type Config struct {
 	Metadata Metadata
 	Watcher  Watcher
 	// Connect opens an AMQP 0-9-1 connection to this broker without a socket. The connection has the
-	// rights of user, whichever login it sends. client is the address that lists of connections show.
+	// rights of the given user, whichever login it sends. Lists of connections show the argument
+	// client as the connection's address.
 	Connect func(client net.Addr, user string) (net.Conn, error)
-	// MoveBatch has a queue's leader move one batch of messages with the rights of user. It also returns
-	// the HTTP status that stands for its error.
+	// MoveBatch asks a queue's leader to move one batch of messages with the given user's rights. It
+	// also returns the HTTP status that stands for its error.
 	MoveBatch func(ctx context.Context, user, vhost string, batch httpapi.MoveRequest) (moved httpapi.Moved, status int, err error)
 	Logger    *slog.Logger
 }
@@ -121,7 +122,7 @@ type Attempt struct {
 	}
 }
 
-// Running reports that both ends are connected.
+// Running records that both ends are connected.
 func (a *Attempt) Running(exactlyOnce bool) {
 	a.Update(func(l *httpapi.Link) {
 		if l.State != httpapi.LinkRunning {
@@ -134,10 +135,10 @@ func (a *Attempt) Running(exactlyOnce bool) {
 	}
 }
 
-// Passed counts messages that have reached the destination.
+// Passed adds to the count of messages that have reached the destination.
 func (a *Attempt) Passed(messages int) { a.passed.Add(uint64(messages)) }
 
-// Update changes the link's status. change must not block.
+// Update changes the link's status. The callback must not block.
 func (a *Attempt) Update(change func(*httpapi.Link)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -41,8 +41,8 @@ func (s *Source) Adjust(ctx context.Context, to httpapi.Settings) error {
 	return s.Alarms.CheckNow(ctx)
 }
 
-// bytesOf returns at least 1, because a memory limit of 0 would mean no limit. Scripts set 0 to
-// block all publishers.
+// bytesOf returns at least 1, because a memory limit of 0 would mean no limit. Scripts that set the
+// limit to 0 expect the opposite: they want to block all publishers.
 func bytesOf(size *httpapi.Size) int64 {
 	return int64(min(max(float64(size.Bytes)+size.OfMemory*float64(machine.Memory()), 1), 1<<60))
 }

@@ -22,7 +22,7 @@ import (
 type Entries interface {
 	// Release releases entries. They stay readable until a checkpoint covers them.
 	Release(g entry.GroupID, indexes ...uint64)
-	// ReleaseExcept releases the entries below the checkpoint that are not live.
+	// ReleaseExcept releases the entries below the checkpoint, except those for which live returns true.
 	ReleaseExcept(g entry.GroupID, live func(index uint64) bool)
 }
 
@@ -44,7 +44,8 @@ type replica struct {
 	quorums     smallestQuorums
 	relocations relocations
 	formatLevel atomic.Uint64 // the state's format level, readable without mu
-	// members is the list last passed to OnMembers. aligned is when alignMembers last checked it.
+	// members is the list last passed to OnMembers. The field aligned holds the time at which
+	// alignMembers last checked the member list.
 	members *topology.Members
 	aligned time.Time
 	// proposing is true while a submission made by propose is in flight.
@@ -54,7 +55,8 @@ type replica struct {
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
-	// linksChanged is described at Store.LinksChanged. linksVersion belongs to its last signal.
+	// linksChanged is described at Store.LinksChanged. linksVersion is the version of the links and
+	// their assignments at the time of the last signal on that channel.
 	linksChanged chan struct{}
 	linksVersion uint64
 
@@ -269,8 +271,8 @@ func (r *replica) LoopEnded(error) {
 	r.mu.Unlock()
 }
 
-// Snapshot encodes the state immediately, because the state changes before the result is written.
-// Unlike a queue group's state, the topology is small.
+// Snapshot encodes the state immediately, because the state may change before the returned function
+// writes it. This is cheap: unlike a queue group's state, the topology is small.
 func (r *replica) Snapshot() func(io.Writer) error {
 	var b bytes.Buffer
 	err := r.mu.state.Checkpoint(&b) // Needs no lock: only this goroutine changes the state.

@@ -26,9 +26,9 @@ const (
 // metric defines one metric of a family.
 type metric struct {
 	kind prometheus.ValueType
-	// own and rabbitMQ are the metric's names in MirrorMQ and in RabbitMQ, without their prefixes. An
-	// empty name is not exported. If the name differs between RabbitMQ versions, rabbitMQ lists all
-	// the names, separated by spaces.
+	// The fields own and rabbitMQ are the metric's names in MirrorMQ and in RabbitMQ, without their
+	// prefixes. If one field is empty, the metric is exported only under the other name. If the name
+	// differs between RabbitMQ versions, rabbitMQ lists all the names, separated by spaces.
 	own, rabbitMQ string
 	help          string
 	reading

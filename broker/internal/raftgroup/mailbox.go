@@ -24,8 +24,8 @@ type mailbox struct {
 		err         error // set once the loop no longer accepts calls
 	}
 
-	// Owned by the loop's goroutine. current is the batch of calls in progress, and the calls in
-	// current[:handled] have run. The spare slices are swapped into mu for reuse.
+	// The loop's goroutine owns these fields. The slice current is the batch of calls in progress, and
+	// the calls in current[:handled] have run. The spare slices are swapped into mu for reuse.
 	current          []func()
 	busy             bool
 	handled          int

@@ -43,7 +43,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		has[id] = c.HasCopy("b1", id)
 	}
 	if len(has) != 3 || !has[1] && !has[2] && !has[3] || has[1] && has[2] && has[3] {
-		t.Fatalf("the map from each group to whether b1 has a copy is %v; want copies of some but not all of the 3 groups", has)
+		t.Fatalf("b1's copies by group are %v; want copies of some but not all of the 3 groups", has)
 	}
 	c.Stop("b1", "b2", "b3")
 
@@ -55,7 +55,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	}
 	lacks, err := b1.Lacks(b2)
 	if missing := slices.IndexFunc(b1.Groups, func(g broker.SurvivingGroup) bool { return !g.Has }); err != nil || !slices.Contains(lacks, uint32(missing)) || len(b1.Groups[missing].Queues) == 0 {
-		t.Errorf("Lacks returned the groups %v for the copies %+v (error: %v), want the group that b1 has no copy of", lacks, b1.Groups, err)
+		t.Errorf("Lacks returned the groups %v, while b1's groups are %+v (error: %v); want the result to include the group of which b1 has no copy", lacks, b1.Groups, err)
 	}
 	if err := errors.Join(b1.Begin(""), b2.Close()); err != nil {
 		t.Fatal(err)

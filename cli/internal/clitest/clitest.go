@@ -69,7 +69,7 @@ func (r Result) WantMessages(t *testing.T, bodies string) Result {
 	return r
 }
 
-// Watched is an io.Writer whose text other goroutines can wait for.
+// Watched is an io.Writer that lets other goroutines wait until a given text has been written.
 type Watched struct {
 	mu   sync.Mutex
 	text strings.Builder

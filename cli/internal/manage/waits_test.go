@@ -47,7 +47,7 @@ func TestStatusExplainsBlockedChanges(t *testing.T) {
 	}
 }
 
-// As in release 0.2.0, the API reports that both drained brokers may be stopped.
+// The fake API behaves like release 0.2.0: it reports that both drained brokers may be stopped.
 func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 	t.Parallel()
 	f := &changingCluster{views: []httpapi.Cluster{threeBrokers("draining")}}

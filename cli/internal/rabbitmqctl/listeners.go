@@ -126,7 +126,7 @@ func checkPorts(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if x.isStopped(ctx) { // The closed ports are not listed, so the check would pass.
+	if x.isStopped(ctx) { // A stopped broker does not list its closed ports, so the check would wrongly pass.
 		return errStopped
 	}
 	var reached, missed []string

@@ -164,7 +164,7 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	p := b.mu.process
 	b.mu.Unlock()
 	p.expect()
-	ctx, cancel := context.WithTimeout(ctx, drainTime) // The wait is limited, because compaction would eventually find the damage too.
+	ctx, cancel := context.WithTimeout(ctx, drainTime) // Without a limit, the test could pass merely because compaction finds the damage later.
 	defer cancel()
 	select {
 	case <-p.done:

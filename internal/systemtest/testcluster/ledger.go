@@ -83,7 +83,7 @@ type Ledger struct {
 		sync.Mutex
 		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
-		faults  [][]interval // by broker; the last element is for links between healthy brokers
+		faults  [][]interval // by broker; an extra last element is for network faults between healthy brokers
 		// For each broker: if its last fault was a pause, the time at which it resumed; otherwise 0.
 		resumed  []time.Duration
 		counts   Counts
@@ -292,7 +292,8 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 		l.mu.counts.Reordered++
 		l.problem("%v came to b%d after that publisher's message %d, want publish order", m, to.broker+1, to.last[m.publisher])
 	default:
-		// The message may have been sent earlier to a client whose broker failed before the message arrived.
+		// The message is out of order, but there was a fault. It may have been sent earlier to another
+		// client, whose broker failed before the message arrived.
 		if l.well(to.broker, now) {
 			l.mu.counts.Unflagged++
 		}

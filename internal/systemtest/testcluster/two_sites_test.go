@@ -12,13 +12,13 @@ import (
 
 var (
 	twoSites    = flag.Bool("two-sites", false, "run the test of two federated clusters")
-	atLeastOnce = flag.Bool("at-least-once", false, "run the two sites without exactly once; the test must then find duplicates")
+	atLeastOnce = flag.Bool("at-least-once", false, "run the two sites without exactly-once delivery; the test must then find duplicates")
 )
 
 const (
 	// cutTime is how long the sites can't reach each other.
 	cutTime = time.Minute
-	// takeoverTime is the promised time in which a dead broker's link continues on another broker.
+	// takeoverTime is the promised time limit for another broker to take over a dead broker's link.
 	takeoverTime = 20 * time.Second
 	// unackedMessages is how many messages a link has passed but not acked when its broker is killed.
 	unackedMessages = 20
@@ -35,7 +35,7 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 	}
 	var args []string
 	if *atLeastOnce {
-		args = []string{"--fsync", "interval"} // Such a broker sends no identities.
+		args = []string{"--fsync", "interval"} // Such a broker sends no message identities for deduplication.
 	}
 	sites := sitePair{startSite(t, 0, "east", args...), startSite(t, 1, "west", args...)}
 	var stops []func()
@@ -80,8 +80,8 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 }
 
 // killWithUnacked holds back the links' acks until both links have passed some messages. It then
-// sets the mode of the deliveries, and kills both links' brokers. The next broker of each link gets
-// those messages again.
+// puts the wires that carry deliveries into the given mode, and kills both links' brokers. The next
+// broker of each link gets the unacked messages again.
 func (p sitePair) killWithUnacked(deliveries Mode) (victims [2]*Broker, killed time.Time) {
 	var links [2]httpapi.Link
 	for i, s := range p {
@@ -116,7 +116,7 @@ func (p sitePair) awaitTakeover(victims [2]*Broker, killed time.Time, is func(ht
 		took := time.Since(killed).Round(100 * time.Millisecond)
 		s.t.Logf("%s: %v after %s was killed, the link is %s on %s", s.name, took, victims[i].Name, l.State, l.Node)
 		if took > takeoverTime {
-			s.t.Errorf("the link of %s continued after %v, want at most %v", s.name, took, takeoverTime)
+			s.t.Errorf("the takeover of the link of %s took %v, want at most %v", s.name, took, takeoverTime)
 		}
 	}
 	for i, s := range p {
@@ -124,7 +124,7 @@ func (p sitePair) awaitTakeover(victims [2]*Broker, killed time.Time, is func(ht
 	}
 }
 
-// awaitQuiet waits until no message waits for a link, and checks that the links' counts then stop.
+// awaitQuiet waits until the links have no backlog, and checks that their counts then stop growing.
 func (p sitePair) awaitQuiet() {
 	var passed [2]uint64
 	for _, s := range p {
