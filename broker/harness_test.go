@@ -22,7 +22,7 @@ func testFrontConfig(b *broker.Broker) amqpserver.Config {
 	c := b.AMQPConfig()
 	c.Name, c.Version, c.Copies = "test", "0", 1
 	c.MaxMessageSize, c.ChannelMax, c.FrameMax, c.Heartbeat = 16<<20, 2047, 131072, time.Minute
-	c.Slots = 1     // With one slot, a goroutine that keeps the slot while it waits blocks all others.
+	c.Slots = 1     // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
 	c.Sockets = nil // Only Start computes the socket limit.
 	return c
 }

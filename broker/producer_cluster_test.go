@@ -78,7 +78,7 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	other.ExpectSequences("q")
 }
 
-// The broker learns only at the commit whether a producer's publish is a duplicate. So the confirm
+// The broker can't tell whether a producer's publish is a duplicate until the commit. So the confirm
 // waits for the commit, even if the ack quorum is less than a majority. A duplicate comes after the
 // original in the log, so the original is at least as durable as the duplicate.
 func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {

@@ -119,8 +119,8 @@ func (c simCheckpoints) post(a simAppend) {
 	})
 }
 
-// Checkpoint waits for earlier writes, and then for the time that writing a file takes. It takes
-// effect atomically.
+// Checkpoint waits for earlier writes, and then simulates the delay of writing a file. The
+// checkpoint takes effect atomically.
 func (c simCheckpoints) Checkpoint(g entry.GroupID, at entry.Position, write func(io.Writer) error) error {
 	var state bytes.Buffer
 	if err := write(&state); err != nil {

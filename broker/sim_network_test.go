@@ -71,7 +71,7 @@ func (n *simNetwork) cutLink(a, b *simBroker) {
 	n.troubled()
 }
 
-// part breaks all connections between brokers and prevents new ones.
+// part separates all brokers: it breaks the connections between them and prevents new ones.
 func (n *simNetwork) part() {
 	n.s.tell("cut all")
 	for _, b := range n.s.brokers {
@@ -177,7 +177,7 @@ func (b *simBackbone) hello() {
 	}
 }
 
-// hearsHello handles a hello. heard is this broker's epoch as the sender knows it.
+// hearsHello handles a hello. The last argument is this broker's epoch as the sender knows it.
 func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	p, name := b.p, from.of.name
 	if place, reached := b.places[name]; !reached || place != from.backbone.places[name] || p.heard[name] > from.epoch {
@@ -270,8 +270,8 @@ func (b *simBackbone) Broadcast(c backbone.Class, payload []byte) error {
 	return nil
 }
 
-// leaves calls the given function now, or after the pause if the process is paused. leaves must not
-// block. The caller may hold a mutex, and virtual time stops while a goroutine waits for a mutex.
+// leaves runs send now, or after the pause if the process is paused. This method must not block,
+// because the caller may hold a mutex, and virtual time stops while a goroutine waits for a mutex.
 func (b *simBackbone) leaves(send func()) {
 	if b.p.paused {
 		b.p.unsent = append(b.p.unsent, send)

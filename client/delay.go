@@ -17,9 +17,10 @@ const (
 	// maxDelay is the longest delay. Delayed messages wait in a queue (see waitingRoom), and this limit
 	// keeps that queue's expiry time (Queue.Expires) below RabbitMQ's maximum of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
-	// The broker deletes a waiting room, with its messages, if no client declares the room for the
-	// length of its delay plus roomSpare. A producer declares the room again if the last declaration is
-	// older than roomFresh. So a message may take up to roomSpare - roomFresh to reach the room safely.
+	// The broker deletes a waiting room, with its messages, once the room's delay plus roomSpare has
+	// passed since any client last declared the room. A producer declares the room again if the last
+	// declaration is older than roomFresh. So a message is safe as long as it takes no more than
+	// roomSpare - roomFresh to reach the room.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
 	// roomPrefix is the prefix of the names of waiting rooms.

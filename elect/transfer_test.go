@@ -25,7 +25,8 @@ func TestLeadershipStaysWhereAnOperatorPutIt(t *testing.T) {
 	}
 }
 
-// raft's transfer message and the announcement of the transfer's reason use different connections.
+// The reason for a transfer is announced on one connection, and raft's own transfer message travels
+// on another.
 func TestTransferReasonMayArriveAfterTheTransfer(t *testing.T) {
 	l := newLone(t)
 	l.led()

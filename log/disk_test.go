@@ -48,7 +48,7 @@ type disk struct {
 type inode struct {
 	clean  []byte       // the content that the kernel regards as written
 	stored []byte       // the content on the disk
-	kept   int          // how many bytes of the content on the disk have survived truncation
+	kept   int          // the length of the prefix of stored that no truncation has cut off
 	places map[int]bool // pages that are allocated on the disk
 	pages  map[int]page
 	failed error  // writeback error, reported by the next sync

@@ -84,8 +84,8 @@ func (w *dispatchModel) act(t *rapid.T) {
 	}
 }
 
-// claim calls Claim for some messages. If messages are already claimed, it settles or unclaims them
-// instead.
+// claim calls Claim for some messages. If the queue already has claimed messages, claim instead
+// settles or unclaims those messages.
 func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 	if w.given[q] == nil {
 		return
@@ -102,7 +102,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 				delete(w.given[q], id)
 			}
 		}
-		w.removeRequeued(q) // Earlier leaders may have requeued the unclaimed messages too often.
+		w.removeRequeued(q) // Requeues by earlier leaders may have put the unclaimed messages over the delivery limit.
 		return
 	}
 	var asked, want []entry.Range
@@ -333,7 +333,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 	}
 }
 
-// recovered marks ready messages as redelivered if they precede a delivered message.
+// recovered ends a recovery. A ready message that precedes a delivered one now counts as redelivered.
 func (w *dispatchModel) recovered() {
 	w.d.Recovered()
 	for _, q := range w.m.Queues() {

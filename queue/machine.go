@@ -60,7 +60,7 @@ type queueState struct {
 	unacked  totals
 	capacity uint64
 	arrival  *arrival // nil unless the queue was relocated here from another group
-	dropped  bool     // the queue may hold dropped messages, even if its settings have changed since they were dropped
+	dropped  bool     // true if the queue might hold messages marked as dropped; stays true if the settings change
 	departed bool     // see AppendDepart
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
@@ -81,8 +81,8 @@ type record struct {
 	size   uint32
 }
 
-// maxIndex is the highest index that a record can hold: at 100,000 entries a
-// second it is reached in 89 years.
+// maxIndex is the highest index that a record can hold. At 100,000 entries a second, a log reaches
+// this index in 89 years.
 const maxIndex = 1<<48 - 1
 
 // maxMessage is the highest message id that a checkpoint may contain. No real queue comes near

@@ -92,8 +92,8 @@ func (b bound) missedBy(ratio float64) float64 {
 	return ratio - b.most
 }
 
-// NoWorse compares the first broker's medians with the medians of an earlier build. The argument
-// before is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
+// NoWorse compares the first broker's medians with the medians of an earlier build. The last
+// argument is that build's index in c.Reports. NoWorse prints each ratio beside its bound. The error
 // lists each missed bound, and by how much it was missed. If a figure was not measured, its bound
 // counts as missed, unless the figure is optional.
 func (c Comparison) NoWorse(w io.Writer, before int) error {

@@ -80,8 +80,8 @@ func variableAt(text string) string {
 }
 
 // complete returns the escaped string that bash must insert to turn the word into the given text.
-// replaced is the suffix of the word that bash overwrites. Bash does not always overwrite the whole
-// word: it completes only the part after the last ":" or "=".
+// The last argument is the suffix of the word that bash overwrites. Bash does not always overwrite
+// the whole word: it completes only the part after the last ":" or "=".
 func (w *typedWord) complete(text, replaced string) string {
 	kept, _ := splitLine(strings.TrimSuffix(w.raw, replaced))
 	text = strings.TrimPrefix(text, kept[0])

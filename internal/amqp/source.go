@@ -2,8 +2,9 @@ package amqp
 
 import "io"
 
-// source supplies a Reader with bytes. Its method reads once into the buffer from Reader.readSpace,
-// and then calls Reader.recordRead. The method returns 0 bytes only together with an error.
+// source supplies a Reader with bytes. Its only method does a single read, into the buffer that
+// Reader.readSpace returns, and then calls Reader.recordRead. The method returns 0 bytes only
+// together with an error.
 type source interface {
 	read(r *Reader) (n int, err error)
 }

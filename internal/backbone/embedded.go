@@ -14,7 +14,7 @@ type embedded struct {
 	users   []*server.User    // by Class
 	dialed  map[string]string // the addresses that the server keeps dialing, by broker name
 	options *server.Options   // current options
-	atStart *roster           // the brokers when the server started
+	atStart *roster           // the brokers that were known when the server started
 }
 
 // embedded returns the current server, or nil with external NATS.

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// late removes the named brokers from the founders, so that they can join later. They must be the
-// brokers with the highest numbers. Call this method before the cluster starts.
+// late makes the named brokers latecomers: they are no longer founders, and can join later. They
+// must be the brokers with the highest numbers. Call this method before the cluster starts.
 func (c *cluster) late(names ...string) {
 	c.joining = map[string]Config{}
 	founders := slices.DeleteFunc(slices.Sorted(maps.Keys(c.configs)), func(name string) bool { return slices.Contains(names, name) })
@@ -100,7 +100,7 @@ func (x *traffic) send(from string, r *recorder) {
 	}
 }
 
-// between returns how many messages have arrived from one broker at another.
+// between returns how many messages the broker "to" has received from the broker "from".
 func (x *traffic) between(from, to string) (n uint64) {
 	x.ledger.mu.Lock()
 	defer x.ledger.mu.Unlock()
@@ -126,7 +126,7 @@ func TestJoinsAndRemovalsDoNotDisturbOtherLinks(t *testing.T) {
 // joinAndLeave returns the number of losses reported to the brokers.
 func joinAndLeave(t *testing.T) (lost int) {
 	var malformed malformedFrames
-	// Many brokers in one busy process are slow. Don't mistake that for a lost peer.
+	// Many brokers in one busy process are slow. A slow broker must not be taken for a lost peer.
 	c := newCluster(t, 5, func(c *Config) { c.Silence, c.Logger = 20*time.Second, malformed.logger() })
 	c.late("b4", "b5")
 	x := &traffic{ledger: newLedger(), stop: make(chan struct{})}

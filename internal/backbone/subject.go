@@ -73,8 +73,8 @@ func (s *subjects) ownSubject(c Class) string {
 	return tokens(s.joinedPrefix(c), s.founders, int(s.self)+1, token) + ".>"
 }
 
-// joinedPrefix returns the subject prefix for brokers that joined later. The token that names the
-// Class differs from the founders' token, so that no founder's subscription matches.
+// joinedPrefix returns the subject prefix for brokers that joined later. It adds a suffix to the
+// token that names the Class, so that no founder's subscription matches.
 func (s *subjects) joinedPrefix(c Class) string { return s.prefix[c] + "-joined" }
 
 // tokens returns the prefix followed by one token for each number in [first, end).
@@ -95,8 +95,8 @@ func (s *subjects) noRespondersReply(c Class, n uint8) string {
 
 func (s *subjects) noRespondersSubject(c Class) string { return s.noRespondersOf(c, "*") }
 
-// noRespondersOf returns a reply subject for "no responders". The token that names the Class differs
-// from the token of ordinary messages, so that no subscription for those messages matches.
+// noRespondersOf returns a reply subject for "no responders". It adds a suffix to the token that
+// names the Class, so that no subscription for ordinary messages matches.
 func (s *subjects) noRespondersOf(c Class, n string) string {
 	return s.prefix[c] + "-nobody." + strconv.FormatUint(s.epoch, 16) + "." + n
 }

@@ -1,8 +1,8 @@
 // Package slots limits how many connections use a processor at a time.
 //
-// Go's scheduler has no priorities. If a thousand connections have data to read, then heartbeats,
-// votes and the groups' loops wait behind hundreds of connections at each step, and healthy brokers
-// look dead.
+// Go's scheduler has no priorities. If a thousand connections have data to read, then the goroutines
+// that handle heartbeats, votes and the groups' loops wait behind hundreds of connections whenever
+// they need a processor. Healthy brokers then look dead.
 // A connection that waits for a slot uses no CPU. Its input accumulates meanwhile, which makes
 // batches larger.
 //

@@ -12,7 +12,7 @@ import (
 )
 
 // A broker gets slots for all processors even if it is limited to one processor when it creates the
-// slots. That can happen after a long wait for other brokers.
+// slots. A broker can be limited in this way after it has waited a long time for other brokers.
 func TestSlotCountCoversAllProcessors(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))

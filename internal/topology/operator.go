@@ -1,9 +1,10 @@
 package topology
 
-// Operator owns the links that no user made: those of the definitions that a broker loads at its
-// start, and those that a tool makes with the token from the data directory. Both need control of
-// the broker's machine, so these links have all rights in all vhosts. Borrowing an administrator's
-// rights would not do: an administrator may lack permissions in the vhost, or be deleted later.
+// Operator owns the links that no user made. Such a link comes from the definitions that a broker
+// loads at its start, or from a tool that uses the token in the data directory. Both ways require
+// control of the broker's machine, so these links have all rights in all vhosts. Borrowing an
+// administrator's rights would not do: an administrator may lack permissions in the vhost, or be
+// deleted later.
 //
 // Operator is not a user, so no client can log in with this name, and no new user may take it.
 const Operator = "(operator)"

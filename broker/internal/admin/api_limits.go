@@ -78,7 +78,7 @@ func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []strin
 	s.writeLimits(w, r, true, args, func(string) bool { return true })
 }
 
-// parseLimit parses one limit. If the limit is invalid, problem holds RabbitMQ's error text.
+// parseLimit parses one limit. If the limit is invalid, the second result is RabbitMQ's error text.
 func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most int64, problem string) {
 	switch {
 	case !slices.Contains(limitNames[of.User], name) && of.User:

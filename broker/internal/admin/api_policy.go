@@ -93,8 +93,8 @@ func newPolicyRequest(p *topology.Policy) policyRequest {
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
-// policy returns the requested policy. If the policy is invalid, problem holds RabbitMQ's error
-// text.
+// policy returns the requested policy. If the policy is invalid, the second result is RabbitMQ's
+// error text.
 func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {

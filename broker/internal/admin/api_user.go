@@ -25,7 +25,8 @@ const saltedMD5 = 20
 // hashings maps the suffix of an algorithm's name to the value of User.Hashing.
 var hashings = map[string]topology.Hashing{"sha256": topology.SHA256, "sha512": topology.SHA512, "md5": topology.MD5}
 
-// userViewer returns a function that builds a user's view. It reads the limits only once.
+// userViewer returns a function that builds a user's view. The limits are read only once, for all
+// calls of that function.
 func (s *Server) userViewer() func(*topology.User) httpapi.User {
 	limits := s.config.Source.Limits()
 	return func(u *topology.User) httpapi.User {

@@ -24,8 +24,8 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// Admit returns nil if the user may connect from the given address.
 	Admit(user string, remote net.Addr) error
-	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, it
-	// generates one if create is set, and returns "" otherwise.
+	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, the
+	// argument create decides: SessionKey generates a key if it is true, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64
@@ -105,10 +105,10 @@ type Source interface {
 	Consumers() []httpapi.Consumer
 }
 
-// Access is the part of a Source that manages users, permissions, vhosts and policies. A change
-// returns once every reachable broker has applied it. If no majority of brokers is up, the call
-// blocks until ctx ends, and the change may still take effect later. Errors wrap ErrInvalid or
-// ErrRefused; deleting a missing object returns ErrNotFound.
+// Access is the part of a Source that manages users, permissions, vhosts and policies. A method
+// that makes a change returns once every reachable broker has applied the change. If no majority of
+// brokers is up, the call blocks until ctx ends, and the change may still take effect later. Errors
+// wrap ErrInvalid or ErrRefused; deleting a missing object returns ErrNotFound.
 type Access interface {
 	Users() []topology.User
 	// User returns one user. It is called for each request.
@@ -172,8 +172,8 @@ type Links interface {
 	PlannedLinks() []httpapi.Link
 	// RunningLinks returns the statuses of the links that are assigned to this broker.
 	RunningLinks() []httpapi.Link
-	// RestartLink restarts a link on any broker. An administrator becomes the owner of a link without
-	// one; other users get ErrForbidden for such a link.
+	// RestartLink restarts a link on any broker. If the link has no owner, an administrator who
+	// restarts it becomes its owner, and other users get ErrForbidden.
 	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
 }
 
@@ -202,8 +202,8 @@ type Backups interface {
 //
 // Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
-	// Browse returns up to count messages without delivering them. payload limits the bytes of each
-	// body. The user is "" for the local operator.
+	// Browse returns up to count messages without delivering them. The argument payload is the most
+	// bytes to return of each body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)

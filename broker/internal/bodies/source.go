@@ -16,7 +16,7 @@ import (
 // brokers.
 type Source struct {
 	Config
-	// fetching and serving are semaphores for outgoing and incoming fetches.
+	// These two channels are semaphores, for outgoing and for incoming fetches.
 	fetching chan struct{}
 	serving  chan struct{}
 	lastCall atomic.Uint64

@@ -25,9 +25,9 @@ func (c *Cluster) Mirrored() bool {
 	return true
 }
 
-// Open starts a backbone for a standalone broker, so that other brokers can join. keep must persist
-// the change; the backbone is used only after keep has succeeded. clients holds the URLs at which
-// clients reach this broker.
+// Open starts a backbone for a standalone broker, so that other brokers can join. The callback keep
+// must persist the change; the backbone is used only after that callback has succeeded. The clients
+// argument holds the URLs at which clients reach this broker.
 func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []string, keep func() error) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()

@@ -8,10 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// promisesFile, in the data directory, stores the last log position of each copy that this broker
-// has dropped, by group. These positions are called promises, because the broker has acked the entries
-// up to each position. The acks still count, because the broker uses the same raft id if it gets a
-// copy of the group again.
+// promisesFile is a file in the data directory. For each group whose copy this broker has dropped,
+// it stores the copy's last log position. These positions are called promises, because the broker
+// has acked the entries up to each position. The acks still count, because the broker uses the same
+// raft id if it gets a copy of the group again.
 const promisesFile = "given-up.json"
 
 // Promises holds the content of promisesFile. A nil *Promises is empty. The zero value keeps its

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// countingBodies is a fake source of bodies that counts the log entries that a real one would read.
+// countingBodies is a fake source of bodies. It counts how many log entries a real one would read.
 // The body that it returns for a message is the message's Ref as text.
 type countingBodies struct {
 	index, reads uint64

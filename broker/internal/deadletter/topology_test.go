@@ -81,7 +81,7 @@ func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 	}
 }
 
-// Unroutable dead letters that wait together need only one refresh of the topology.
+// If several unroutable dead letters wait at the same time, one topology refresh serves them all.
 func TestUnroutableDeadLettersAreDropped(t *testing.T) {
 	refreshes := 0
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
@@ -152,7 +152,7 @@ func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 	stuck, free := u.declare(1, "stuck", deadTo("away")), u.declare(1, "free", deadTo("there"))
 	var waiting []chan struct{}
 	for i := range gateway.MaxInFlightCount + 1 {
-		u.worker.AwaitInFlight(2, i) // Jobs that wait together would share a submission.
+		u.worker.AwaitInFlight(2, i) // Without this wait, several jobs could share one submission.
 		waiting = append(waiting, u.reject(stuck))
 	}
 	u.worker.AwaitBlocked(2)

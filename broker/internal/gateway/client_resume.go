@@ -27,7 +27,7 @@ func (c *Client) SetLeader(leader string, term uint64) {
 		return
 	}
 	if !same {
-		c.mu.inlineBodies.clear() // If most brokers lost their disks, an index may now hold a different entry.
+		c.mu.inlineBodies.clear() // If most brokers lost their disks, a log index may now refer to a different entry.
 		c.mu.leader, c.mu.term, c.mu.timeout = leader, term, helloTimeout
 	}
 	c.resume()
@@ -53,10 +53,10 @@ func (c *Client) LinkRestored(broker string) {
 }
 
 // Tick must be called regularly. It resumes the session if the leader has not answered MsgHello in
-// time. If this process was paused, Tick checks that the session has survived. Tick also fails overdue
-// publishes with ErrPublishTimeout and, after GiveUp, completes the pending requests. The result
-// says whether the Client is idle. An idle Client needs only one Tick per second, until the Client
-// calls Config.RequestTick.
+// time. If this process was paused, Tick checks that the session has survived. Tick also fails
+// overdue publishes with ErrPublishTimeout. If GiveUp was called, Tick completes the pending
+// requests. The result says whether the Client is idle. An idle Client needs only one Tick per
+// second, until the Client calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -166,7 +166,7 @@ func (c *Client) sendConsumers() {
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
 		if f.detached {
-			continue // Messages that are not yet written to this consumer's socket are reported with its channel.
+			continue // Messages not yet written to this consumer's socket are reported below, with the consumer's channel.
 		}
 		var held []entry.Range
 		switch ch := c.mu.channels[f.Channel]; {

@@ -7,7 +7,7 @@ import (
 
 const (
 	// RecoveryTimeout is how long a new leader waits for a silent broker's session to resume. After
-	// that time, the leader delivers messages even if the session may still hold them.
+	// that time, the leader delivers messages even though that session might still hold them unacked.
 	RecoveryTimeout = 700 * time.Millisecond
 	// SuspectTimeout replaces RecoveryTimeout when the silent broker is the previous leader.
 	SuspectTimeout = 100 * time.Millisecond

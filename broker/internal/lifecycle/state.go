@@ -121,7 +121,7 @@ func (s *State) SetCluster(c *cluster.Cluster) { s.cluster.Store(c) }
 // Cluster returns the broker's cluster, or nil before it has started.
 func (s *State) Cluster() *cluster.Cluster { return s.cluster.Load() }
 
-// cutOffTimeout is how long a client's AMQP method waits on a broker that has lost the majority. The
+// cutOffTimeout is how long a client's AMQP method waits if this broker can't reach a majority. The
 // method does not fail at once, because the other brokers may be back in a moment.
 const cutOffTimeout = 3 * time.Second
 

@@ -18,7 +18,7 @@ import (
 // continue from there. If that broker repeats a batch, package messages drops the duplicates.
 
 const (
-	// moveRetryDelay is the pause after a batch has failed for a passing reason.
+	// moveRetryDelay is the pause after a batch has failed with a temporary error.
 	moveRetryDelay = 500 * time.Millisecond
 	// moveResultTime is how long the result of a move stays visible.
 	moveResultTime = 10 * time.Minute
@@ -36,7 +36,7 @@ func planMoves(s *topology.State) (specs []Spec) {
 				Source: httpapi.LinkEnd{Protocol: "local", Queue: m.Next.Queue}, Destination: httpapi.LinkEnd{Protocol: "local", Queue: m.Next.To},
 			},
 		}
-		if m.HasEnded() { // The link only waits until the result is old. That needs no user's rights.
+		if m.HasEnded() { // The link now only waits until the result expires, so it doesn't need the rights of a user.
 			spec.Unlisted, spec.Owner = true, cmp.Or(spec.Owner, topology.Operator)
 		}
 		specs = append(specs, spec)
@@ -54,7 +54,7 @@ func runMove(ctx context.Context, a *Attempt) error {
 			return nil
 		case m.HasEnded():
 			if err = base.Sleep(ctx, min(time.Until(m.Ended.Add(moveResultTime)), moveResultTime)); err == nil {
-				// The engine can't delete the parameter if the move's owner was deleted.
+				// Delete the move's parameter here, because the engine can't if the move's owner was deleted.
 				_, err = a.Config.Metadata.Change(ctx, topology.AppendUpdateMove(nil, m.stored, ""))
 			}
 		case m.stored.Owner != a.Owner: // The engine is about to end this attempt.
@@ -106,7 +106,7 @@ func moveBatch(ctx context.Context, a *Attempt, m *moveRecord) error {
 	return cmp.Or(updateMove(ctx, a, m, func(m *moveRecord) { m.Waiting = err.Error() }), err)
 }
 
-// askForBatch has the results of Config.MoveBatch.
+// askForBatch requests the next batch. It returns the same values as Config.MoveBatch.
 func askForBatch(ctx context.Context, a *Attempt, m *moveRecord) (httpapi.Moved, int, error) {
 	var exists bool
 	a.Config.Metadata.View(func(s *topology.State) {

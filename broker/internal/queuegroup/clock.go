@@ -9,10 +9,10 @@ import "time"
 // a message ages by elapsed time, even if the brokers' wall clocks differ. Each mirror sets its
 // clock from the leader's entries, to be ready to take over.
 //
-// A broker that has just started doesn't know the age of the last entry until it applies a new one.
-// Before that, it can become the leader only if no other broker leads, usually because all brokers
-// were stopped. Such a leader takes the time from its wall clock, but never sets the group's time
-// back.
+// A broker that has just started doesn't know the age of the last entry until it applies a new
+// entry. While it doesn't know that age, it can become the leader only if no other broker leads,
+// usually because all brokers were stopped. Such a leader takes the time from its wall clock, but
+// never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
@@ -28,8 +28,8 @@ func newClock(wall, monotonic func() time.Time) clock {
 
 func (c *clock) sinceStart() int64 { return int64(c.monotonic().Sub(c.started)) }
 
-// now returns the group's time on the leader, in Unix nanoseconds. last is the time of the last
-// entry.
+// now returns the group's time on the leader, in Unix nanoseconds. The argument is the time of the
+// last entry.
 func (c *clock) now(last int64) int64 {
 	if !c.known {
 		c.set(max(last, c.wall().UnixNano()))

@@ -14,7 +14,7 @@ type Counters struct {
 	// enqueued.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
-	// Totals cover all queues, whichever broker leads them.
+	// Unlike the other fields, Totals covers all queues, whichever broker leads them.
 	Totals Totals
 }
 

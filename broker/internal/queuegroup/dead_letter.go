@@ -34,10 +34,11 @@ type deadLetterJobs struct {
 	started  int    // jobs[:started] are being logged, or are with the worker
 	messages uint64 // number of messages in the started jobs
 	// Deaths are numbered within a stream, which is a sequence with a random id (see queue.Death).
-	// stream is the id of the queue's stream, and last is the highest sequence number in it.
+	// These two fields hold the id of the queue's stream, and the highest sequence number in it.
 	stream, last uint64
-	// settled is a sequence number: all dead messages up to it have left the queue. If the worker has
-	// to leave a message in the queue for the next leader, stuck is set and settled stops rising.
+	// All dead messages up to the sequence number in the field settled have left the queue. If the
+	// worker has to leave a message in the queue for the next leader, the flag stuck is set, and that
+	// sequence number stops rising.
 	settled uint64
 	stuck   bool
 }
@@ -86,7 +87,7 @@ func (g *Group) removeDead() {
 	g.dispatcher.Removable(func(q entry.QueueID, why queue.Cause, ranges []entry.Range) {
 		var record *topology.Queue
 		g.config.Metadata.View(func(s *topology.State) { record = s.QueueByID(q) })
-		deadLetters := true // If the local topology lacks the queue, the worker waits for it.
+		deadLetters := true // If the local topology lacks the queue, the worker waits until the queue appears there.
 		if record != nil {
 			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
 		}

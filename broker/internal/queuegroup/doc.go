@@ -15,7 +15,7 @@
 //	queue       Machine is the replicated state. Dispatcher decides, on the leader, which
 //	            consumer gets the next message.
 //	deadletter  Worker publishes dead messages to their dead-letter exchange.
-//	bodies      The package reads the entries of the group's log for deliveries.
+//	bodies      Package bodies reads the entries of the group's log for deliveries.
 //
 // # Files
 //
@@ -42,8 +42,8 @@
 //  2. Each gateway opens a session with the leader (see gateway.Server). The gateway reports its
 //     channels, their consumers, and the messages that are still unacked. The Group attaches the
 //     consumers and restores their unacked messages.
-//  3. The log says which gateways may hold unacked messages. A gateway that doesn't report in time
-//     is considered gone. The messages that this gateway may have held are marked as redelivered
-//     (PrepareDispatch).
+//  3. The log lists the gateways that might be holding unacked messages. A gateway that doesn't
+//     report in time is considered gone. The messages that this gateway might have held are marked
+//     as redelivered (PrepareDispatch).
 //  4. The leader begins to deliver messages.
 package queuegroup

@@ -46,8 +46,9 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 	return left
 }
 
-// isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
-// for a queue that was relocated to this group, it shows at least that Next is this group.
+// isElsewhere reports whether the queue belongs to another group. The local topology may lag. But
+// if the queue was relocated to this group, even a lagging topology names this group as the queue's
+// destination (the field Next).
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -121,7 +122,7 @@ func (g *Group) isArriving(q entry.QueueID) bool {
 	return info.Arriving
 }
 
-// arrived runs the callbacks that wait for messages from another group.
+// arrived runs the callbacks that were waiting for a queue's messages to come from another group.
 func (g *Group) arrived(fx *queue.Effects) {
 	for _, q := range slices.Concat(fx.Created, fx.Deleted) {
 		delete(g.departing, q) // The queue has come back, or is gone from this group.

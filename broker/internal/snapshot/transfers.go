@@ -62,7 +62,7 @@ type Peers interface {
 	// SendTransfer sends the pieces of one message. It returns backbone.ErrFull while
 	// the link is full; Transfers.Writable is called when the link has room again.
 	SendTransfer(to string, pieces ...[]byte) error
-	// TransferConsumed gives flow-control credit for the consumed bytes back to the link.
+	// TransferConsumed tells the link that bytes were consumed, which restores its flow-control credit.
 	TransferConsumed(from string, bytes int)
 	// AcceptsRaft reports whether this broker accepts raft messages from the named broker. Transfers
 	// follow the same rule.
@@ -76,8 +76,8 @@ type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
 
-	// The loop owns these fields. behind lists the raft ids of mirrors that need a checkpoint. retry
-	// holds the earliest time for each mirror's next transfer.
+	// The loop owns these two fields. The first lists the raft ids of mirrors that need a checkpoint.
+	// The second holds the earliest time for each mirror's next transfer.
 	behind []uint64
 	retry  map[uint64]time.Time
 }

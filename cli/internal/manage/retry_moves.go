@@ -86,8 +86,8 @@ func awaitMove(c *cli.Context, m *httpapi.Move) error {
 	return outcomeOf(m).report(c)
 }
 
-// followMove updates m until the move has ended. It gives up if the move has been waiting for
-// unreachableTime, or is waiting after --timeout has passed.
+// followMove updates m until the move has ended. It gives up only while the move is held up
+// (m.Waiting): once the move has been held up for unreachableTime, or once --timeout has passed.
 func followMove(c *cli.Context, m *httpapi.Move, moved *atomic.Int64) error {
 	begun, advanced := time.Now(), time.Now()
 	for !m.HasEnded() {

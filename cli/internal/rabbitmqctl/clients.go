@@ -40,7 +40,8 @@ var (
 )
 
 // pidOf returns a function that makes an Erlang pid from the given fields of an item: the broker's
-// name and the name of a connection or a channel. Scripts pass pids on as words, and names have spaces.
+// name and the name of a connection or a channel. The second name is hashed, because it contains
+// spaces, and scripts treat a pid as a single word.
 func pidOf(broker, name string) func(gjson.Result) string {
 	return func(item gjson.Result) string {
 		hash := fnv.New64a()
@@ -101,7 +102,7 @@ func listConsumers(ctx context.Context, x *ctl, args []string) error {
 }
 
 // closeConnections closes the connections that the callback selects, and returns their number and the
-// brokers that did not answer. It follows --limit and --per-connection-delay.
+// brokers that did not answer. It obeys the options --limit and --per-connection-delay.
 func (x *ctl) closeConnections(ctx context.Context, reason string, selected func(gjson.Result) bool) (closed int, missing []string, err error) {
 	limit, badLimit := x.number("limit", 0)
 	delay, badDelay := x.number("per-connection-delay", 0)
@@ -152,7 +153,8 @@ func closeAllConnections(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	// With --global only one broker matters. Behind a load balancer, another one may have responded.
+	// With --global only x.broker matters. That broker can be among the missing ones, because a load
+	// balancer may have passed the request to another broker.
 	if len(missing) > 0 && (!x.has("global") || slices.Contains(missing, x.broker)) {
 		return fail(exitUnavailable, "closed %d connections, but got no answer in time from %s: try again", closed, strings.Join(missing, ", "))
 	}

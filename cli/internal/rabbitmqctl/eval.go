@@ -19,7 +19,8 @@ var evalCommands = []command{
 
 // expression is an Erlang expression that eval knows.
 type expression struct {
-	// shape is the expression without white space, and with $ for each binary.
+	// shape is the expression without white space, and with $ in place of each binary (an Erlang byte
+	// string, such as <<"guest">>).
 	shape string
 	// answer returns the Erlang term to print. Its last argument holds the binaries.
 	answer func(ctx context.Context, x *ctl, binaries []string) (string, error)

@@ -133,8 +133,9 @@ func (x *ctl) choosePlugins(ctx context.Context, doing string, args []string) (*
 // pluginName matches the names that need no quotes in the file.
 var pluginName = regexp.MustCompile(`^rabbitmq_[a-z0-9_]+$`)
 
-// checkAdded refuses to add a plugin that MirrorMQ lacks to a running broker. Without a broker it
-// only warns, so that an image still builds; the broker repeats the warning at each start.
+// checkAdded checks for plugins that MirrorMQ lacks. It refuses to add such a plugin to a running
+// broker. Without a broker it only warns, so that a container image still builds; the broker repeats
+// the warning at each start.
 func (x *ctl) checkAdded(p *pluginSet, names []string) error {
 	if unknown := slices.DeleteFunc(slices.Clone(names), pluginName.MatchString); len(unknown) > 0 {
 		return fail(exitFailed, "The following plugins were not found: %s", strings.Join(unknown, ", "))
@@ -211,7 +212,7 @@ func (x *ctl) changePlugins(p *pluginSet, names []string, done string) error {
 	switch {
 	case done != "" && len(changed) == 0:
 		lines = append(lines, "Plugin configuration unchanged.")
-	case !p.online || slices.ContainsFunc(changed, func(name string) bool { return pluginPorts[name] != nil }): // Ports open and close at the start.
+	case !p.online || slices.ContainsFunc(changed, func(name string) bool { return pluginPorts[name] != nil }): // A plugin's ports change only when the broker starts.
 		lines = append(lines, fmt.Sprintf("set %d plugins.", len(after)), "Offline change; changes will take effect at broker restart.")
 	case len(started) > 0:
 		lines = append(lines, fmt.Sprintf("started %d plugins.", len(started)))

@@ -91,5 +91,6 @@ func (l *localCluster) writeEnvironment() error {
 	return os.WriteFile(l.environmentPath(), []byte(text), 0o644)
 }
 
-// anonymous removes the credentials of the user "guest" from a URL. All commands use them by default.
+// anonymous removes the credentials of the user "guest" from a URL. All commands log in as that
+// user by default.
 func anonymous(url string) string { return strings.Replace(url, "guest:guest@", "", 1) }

@@ -23,7 +23,7 @@ type rawConnection struct {
 	deaf bool
 }
 
-// raw logs in, and opens some channels.
+// raw returns a rawConnection that has logged in and opened the given number of channels.
 func raw(b *broker, channels uint16) (*rawConnection, error) { return rawThat(b, channels, false) }
 
 // rawThat is like raw, but sends the given methods on channel 1 before it opens the other channels.

@@ -19,8 +19,8 @@ var (
 	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 picks a random seed")
 )
 
-// publishers is the number of concurrent publishers. With several, one fsync covers publishes from
-// more than one client.
+// publishers is the number of concurrent publishers. There are several, so that one fsync covers
+// publishes from more than one client.
 const publishers = 3
 
 func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {

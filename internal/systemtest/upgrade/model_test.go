@@ -19,8 +19,8 @@ type queue struct {
 	// letters is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
-	// consumed is set if the queue has delivered a message. expiring is set if TTLs will
-	// remove messages from the queue or add dead letters to it.
+	// The flag consumed is set if the queue has delivered a message. The flag expiring is set if TTLs
+	// will remove messages from the queue or add dead letters to it.
 	consumed, expiring bool
 }
 
