@@ -114,7 +114,7 @@ type Config struct {
 	// ClusterSecret is shared by the brokers. A broker without it can't connect.
 	ClusterSecret string
 	// ClusterTLSCert, ClusterTLSKey and ClusterTLSCA are PEM files for TLS between brokers. Each
-	// broker presents a certificate that the CA signed for the host that Cluster lists for the broker.
+	// broker presents a certificate signed by the CA. It must name the broker's host as listed in Cluster.
 	// If NATS is set, the files secure the connection to the NATS servers. In that case, three
 	// combinations are valid: the CA alone, the certificate and key alone, or all three files.
 	ClusterTLSCert, ClusterTLSKey, ClusterTLSCA string
@@ -135,8 +135,8 @@ type Config struct {
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
 	// Clock is the wall clock. After a restart, the broker uses it to measure the downtime, during which
-	// no broker ran. The downtime counts towards the expiry of messages and producers. While the broker
-	// runs, it measures elapsed time instead. Default: time.Now.
+	// no broker ran. The downtime counts towards the expiry of messages and producers. A running broker
+	// measures elapsed time, not wall-clock time. Default: time.Now.
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger

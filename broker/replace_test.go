@@ -112,8 +112,8 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 		c.Stop(c.away)
 		c.wait(30, 100)
 		c.replace(c.loseData())
-		// The replacement must record its peers now, because a peer may lose its data before they
-		// reconnect.
+		// The replacement must record its peers now, because a peer may lose its data before the two
+		// brokers connect again.
 		c.Eventually("the replacement to record the other brokers' incarnations", func() bool {
 			var incarnations map[string]uint64
 			content, _ := os.ReadFile(filepath.Join(c.Configs[c.away].Data, "peers.json"))

@@ -19,7 +19,7 @@ func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 		name: "a cut-off broker is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
-	for seed := range uint64(min(3, 1+*simSeeds/100)) { // A seed takes seconds, so only `make sim` plays all three.
+	for seed := range uint64(min(3, 1+*simSeeds/100)) { // Each run takes seconds, so only `make sim` runs all three seeds.
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, seed, plan, func(s *simulation) {
 				s.processor.hold()

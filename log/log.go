@@ -121,10 +121,11 @@ func (l *Log) Append(a Append) {
 }
 
 // Pending lets the caller detect a hung disk. A stall is a time in which the writer has work but
-// makes no progress. ok reports whether the writer has work, and since is when the current stall
-// began. slowest is the longest stall of the last few seconds, capped at 1 s. If the current stall
-// is only slightly longer than the longest recent stall, the disk is slow, not hung. Only queued
-// appends count as work, not calls that are blocked in Append. Pending never waits for I/O.
+// makes no progress. The result ok reports whether the writer has work. The result since is the
+// start of the current stall, and the result slowest is the longest stall of the last few seconds,
+// capped at 1 s. If the current stall is only slightly longer than the longest recent stall, the disk
+// is slow, not hung. Only queued appends count as work, not calls that are blocked in Append.
+// Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor (see Log.Floor).
@@ -183,8 +184,8 @@ func (l *Log) HardState(id entry.GroupID) (HardState, bool) {
 	return HardState{}, false
 }
 
-// Release says that the state machine no longer needs the bodies of these entries. They
-// can still be read while they lie above the floor.
+// Release says that the state machine no longer needs the bodies of these entries. A released
+// entry can still be read while it lies above the floor.
 func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 	l.mu.Lock()
 	if g := l.mu.known(id); g != nil {

@@ -51,7 +51,7 @@ func copySource(t *testing.T, to string, mode os.FileMode, changed time.Time) {
 // TestTheSameSourceMakesTheSameBytes builds every kind of package twice, in different directories.
 func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
-	// The kind tool-sources only repacks downloads, which some mirrors lack.
+	// Skip the package kind "tool-sources": it only repacks downloads, which some mirrors lack.
 	kinds := slices.DeleteFunc(slices.Sorted(maps.Keys(makers)), func(kind string) bool { return kind == "tool-sources" })
 	var sums []string
 	out := ""
@@ -71,7 +71,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	if sums[0] != sums[1] {
 		t.Errorf("the checksums of two builds differ; first\n%s\nthen\n%s", sums[0], sums[1])
 	}
-	files := len(kinds) + 1 // The kind image-rabbitmq also writes a bill of materials.
+	files := len(kinds) + 1 // The package kind "image-rabbitmq" also writes a bill of materials.
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		files -= 2
 	} else {
@@ -84,7 +84,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	checkRPM(t, out)
 }
 
-// checkToolsAreListed checks that the second image's bill of materials names its system packages.
+// checkToolsAreListed checks that the bill of materials of "image-rabbitmq" names its system packages.
 func checkToolsAreListed(t *testing.T, out string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(out, "*_image-rabbitmq.cdx.json"))

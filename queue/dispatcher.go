@@ -50,8 +50,8 @@ type Dispatcher struct {
 	unackedChanged []*dispatchQueue // AppendUnackedReports: the reported count may be out of date
 	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
 
-	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark
-	needsReserve bool       // a ready message waits for a higher high-water mark, which is not proposed yet
+	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark (the highest deliverable id)
+	needsReserve bool       // a ready message lies above the high-water mark, and no op to raise the mark is proposed yet
 
 	// For queues with a single active consumer: see single.go.
 	recovered      bool         // the method Recovered was called
@@ -76,7 +76,7 @@ func NewDispatcher(m *Machine) *Dispatcher {
 }
 
 // Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. ErrExclusiveUse
-// is also returned if the consumer is exclusive and the queue has a single active consumer.
+// is also returned if the consumer is exclusive and the queue is in single-active-consumer mode.
 func (d *Dispatcher) Attach(spec Consumer) error {
 	if spec.ID == 0 || d.consumers[spec.ID] != nil {
 		return ErrConsumer
@@ -111,7 +111,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If c was woken (see Dispatcher.wake), wakeNext wakes the channel's next consumer.
+	c.leaveList() // If c was woken (see Dispatcher.wake), wakeNext will wake the channel's next consumer instead.
 	d.noteUnackedChange(c.queue)
 	c.queue.attached--
 	c.queue.exclusive = false

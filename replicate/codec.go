@@ -10,7 +10,7 @@ import (
 )
 
 // This file encodes the messages between members. The codec is written by hand because protobuf
-// copies each payload twice when it is sent and once when it is received. With three members, those
+// copies each payload twice at the sender and once at the receiver. With three members, those
 // copies cost 7 µs per KiB. In the layout below, a number after a field's name is the field's size in
 // bytes. Ids are 8 bytes, little-endian. All other integers are uvarints.
 //

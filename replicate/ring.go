@@ -21,9 +21,9 @@ type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// grown is a callback that runs when the ring grows beyond Budget.idleBytes. aboveIdle is set while
-	// the ring stays that large. The next call of Ring.forget may evict the entries whose index is below
-	// Ring.old. appendedBytes is the number of bytes appended since the last call of Ring.forget.
+	// The callback grown runs when the ring grows beyond Budget.idleBytes. aboveIdle is set while the
+	// ring stays that large. The field old is an index: the next call of Ring.forget may evict the
+	// entries below it. appendedBytes is the number of bytes appended since the last call of Ring.forget.
 	grown         func()
 	aboveIdle     bool
 	old           uint64

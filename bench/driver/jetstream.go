@@ -35,8 +35,8 @@ const (
 	// mainly after a leader dies. It must be shorter than the time for which a run waits for missing
 	// messages. JetStream's default is 30 s.
 	jetStreamRedeliver = 10 * time.Second
-	// jetStreamPending is nats.go's limit on unconfirmed messages. It exceeds any window, because the
-	// load generator enforces the window itself.
+	// jetStreamPending is nats.go's limit on unconfirmed messages. It is set too high to be reached,
+	// because the load generator enforces its own limit, the confirm window.
 	jetStreamPending = 1 << 17
 )
 

@@ -57,7 +57,7 @@ type Report struct {
 	Measured            time.Duration
 	Confirmed, Consumed uint64
 	Copies              int
-	// Filled and Drained are durations: how long it took to publish a backlog, and to consume it.
+	// Filled is how long it took to publish a backlog, and Drained is how long it took to consume it.
 	// Both are zero if the run published and consumed at the same time.
 	Filled, Drained time.Duration
 	// Confirm is the time from a publish to its confirm. EndToEnd is the time to its delivery.
@@ -71,7 +71,8 @@ type Report struct {
 	// RestedRSS is the brokers' memory after some time without clients, or 0 if not measured.
 	RestedRSS int64
 	// These fields are set only in idle scenarios. Connections and Queues count the unused connections
-	// and queues. Alone is the brokers' usage without them, and Connected is the usage with them.
+	// and queues. The field Alone is the brokers' resource use without those connections and queues. The
+	// field Connected is the use with them.
 	Connections, Queues int
 	Alone, Connected    Idle
 	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1

@@ -100,9 +100,9 @@
 //	detour    … | recipient 1 | relay 1 | frame
 //
 // The field "sender" is a broker's number, and "epoch" is a random number that the sender chose at
-// startup. The field "heard" is the recipient's epoch as the sender hears it, or 0. The field "direct"
-// is 1 if the sender hears the recipient without a detour, and otherwise 0. Hellos between founders
-// omit the hash, and also omit "direct" if that field is 0.
+// startup. The field "heard" is the epoch that the sender has heard from the recipient, or 0. The
+// field "direct" is 1 if the sender hears the recipient without a detour, and otherwise 0. Hellos
+// between founders omit the hash, and also omit "direct" if that field is 0.
 //
 // A peer is up when its hello echoes the local broker's epoch, which proves that both directions work.
 // However, a peer counts as down while one of its links stays closed.

@@ -2,7 +2,7 @@ package httpapi
 
 import "time"
 
-// Move is a move of messages that the cluster runs as a link. It is a MirrorMQ extension.
+// Move is a job that moves messages. The cluster runs it as a link. It is a MirrorMQ extension.
 type Move struct {
 	Vhost string `json:"vhost"`
 	Name  string `json:"name"`
@@ -22,8 +22,8 @@ type MoveProgress struct {
 	Moved        int `json:"moved"`
 	WithoutQueue int `json:"without_queue"` // not moved: no target queue
 	Refused      int `json:"refused"`       // not moved: the target queue is full
-	// Interrupted is set if the move had to repeat a batch. The first result of that batch may be lost,
-	// so the counts may be too low.
+	// Interrupted is set if the move had to repeat a batch. The result of the first attempt may have
+	// been lost, so the counts may be too low.
 	Interrupted bool `json:"interrupted,omitempty"`
 
 	Waiting   string `json:"waiting,omitempty"`    // why the move makes no progress at present

@@ -8,7 +8,7 @@ import (
 )
 
 // Queue is a queue with its counts. A broker lists all queues whenever it samples rates, so the
-// struct must stay small. Large fields are therefore pointers if only HTTP responses need them.
+// struct must stay small. Large fields that are needed only in HTTP responses are therefore pointers.
 type Queue struct {
 	Name       string         `json:"name"`
 	Vhost      string         `json:"vhost"`

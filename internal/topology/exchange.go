@@ -49,7 +49,7 @@ type exchange struct {
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// policies holds the current policies. alternate is the effective alternate exchange:
+	// x.policies holds the current policies. x.alternate is the effective alternate exchange:
 	// Exchange.Alternate if that field is set, and otherwise the value from a policy.
 	policies  *Applied
 	alternate string

@@ -17,7 +17,8 @@ const UpstreamExchangeKind = "x-federation-upstream"
 const ReceivedFromHeader = "x-received-from"
 
 // DownstreamIDArgument holds the downstream cluster's id in an exchange of UpstreamExchangeKind. It is
-// a MirrorMQ extension. A redeclaration must repeat it, so a link can detect another cluster of its name.
+// a MirrorMQ extension. A redeclaration must give the same id, so a link can detect that another
+// cluster has the same name as its own.
 const DownstreamIDArgument = "x-downstream-id"
 
 // These are the settings of a policy that choose upstreams. A policy has at most one of them.
@@ -34,8 +35,8 @@ type Site struct {
 	ClusterID string
 }
 
-// SiteOf reads a table of the headers x-received-from and x-bound-from. Any client can write these
-// headers, so a field that is not a string counts as absent.
+// SiteOf reads the site from one table in the header x-received-from or x-bound-from. Any client can
+// write these headers, so a field that is not a string counts as absent.
 func SiteOf(hop map[string]any) (site Site) {
 	site.Cluster, _ = hop["cluster-name"].(string)
 	site.Vhost, _ = hop["vhost"].(string)
@@ -87,9 +88,10 @@ func downstreamOf(arguments amqp.Table) *Downstream {
 	return d
 }
 
-// MayTravel reports whether a message with these headers may pass one more link, to d. It may not if
-// it has been at d before, or has passed d.MaxHops links. Only the tables in ReceivedFromHeader
-// count as hops, so a client's own header of that name does not stop a message.
+// MayTravel reports whether a message with these headers may pass one more link, to the given
+// downstream. The message may not if it has been at that site before, or has passed to.MaxHops links.
+// Only tables in ReceivedFromHeader count as hops, so other values that a client puts in that header
+// do not stop a message.
 func MayTravel[Table ~map[string]any](headers Table, to Downstream) bool {
 	list, _ := headers[ReceivedFromHeader].([]any)
 	var hops int64

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// exchange is an HTTP request and its expected response (not an AMQP exchange). answer is
+// exchange is an HTTP request and its expected response (not an AMQP exchange). The field answer is
 // a substring of the expected response body, or "" if the body must be empty.
 type exchange struct {
 	method, path, body string

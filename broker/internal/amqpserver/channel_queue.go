@@ -26,8 +26,8 @@ type channelQueue struct {
 	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
 	rejected        bool // channel.rejections may hold messages of this queue
-	// refused holds the rejected messages of a queue without a dead-letter exchange. They are deleted
-	// like acked messages, but are not counted as acks.
+	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
+	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
 }
@@ -49,7 +49,7 @@ func (ch *channel) channelQueue(q *topology.Queue, b *groupBuffer, get bool) *ch
 	}
 	if len(ch.channelQueues) >= maxChannelQueues {
 		// Clearing the map is safe: consumers and unacked deliveries keep pointers to the
-		// channelQueues in use. The channel may never need the others again.
+		// channelQueues in use. The channel may never need the unused ones again.
 		clear(ch.channelQueues)
 	}
 	if !slices.Contains(ch.groups, b) {

@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// WithGroups returns the member list extended to the given number of queue groups, or nil if there
-// are enough groups. A new group goes to the brokers with the fewest copies. Among those brokers, the
-// one that leads the fewest groups becomes the preferred leader. The group's log begins with the
-// current raft ids of the group's brokers. The callback reports whether a broker is reachable.
-// Unreachable brokers get a copy only as a last resort.
+// WithGroups adds queue groups to the member list until it has the given number. It returns the new
+// list, or nil if there are enough groups already. A new group goes to the brokers with the fewest
+// copies. Among those brokers, the one that leads the fewest groups becomes the preferred leader. The
+// group's log begins with the current raft ids of the group's brokers. The callback reports whether a
+// broker is reachable. Unreachable brokers get a copy only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -70,8 +70,8 @@ func sharesOf(m *topology.Members) (all []*share) {
 
 // Rebalance returns the member list after the next step toward an even spread of queue groups over
 // the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
-// callback up reports whether a broker is reachable; an unreachable broker gets no new copy. The
-// callback lost reports whether a broker is lost.
+// callback up() reports whether a broker is reachable; an unreachable broker gets no new copy. The
+// callback lost() reports whether a broker is lost.
 //
 // A group is rebalanced for these reasons, in order of priority:
 //   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will

@@ -20,7 +20,8 @@ var ErrLost = errors.New("this broker's cluster has lost most of its brokers, an
 var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
 // ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
-// ReadSurvivor tries to infer it from the data directory. OpenLayout describes identity and logged.
+// ReadSurvivor tries to infer it from the data directory. For the parameters identity and logged, see
+// OpenLayout.
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {

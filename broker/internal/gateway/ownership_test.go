@@ -12,7 +12,7 @@ func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	expect := func(id entry.MessageID, arrived, now uint32, want Ownership) {
 		t.Helper()
 		if got := o.of(mine, id, arrived, now); got != want {
-			t.Errorf("message %d from epoch %d, checked in epoch %d: ownership is %d, want %d", id, arrived, now, got, want)
+			t.Errorf("message %d arrived in epoch %d and was checked in epoch %d: its ownership is %d, want %d", id, arrived, now, got, want)
 		}
 	}
 	expect(1, 0, 1, Unknown)

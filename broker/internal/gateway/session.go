@@ -27,7 +27,7 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // the number of the Client's MsgHello, which the answer to MsgResumed repeats
+	greeting uint64     // the number of the Client's MsgHello; repeated in the answer to MsgResumed
 	backlog  []*Message // messages received in the states "applying" and "contesting"
 	// claims holds the Messages that are deferred while the session resumes. The first of them is a
 	// claim: it refers to deliveries that may have gone to other consumers. All later Messages for the
@@ -115,8 +115,8 @@ func (s *Session) serve(m *Message) {
 	}
 }
 
-// finishResume makes a session ready once its resubmissions, including acks, are applied. A
-// delivery that is neither settled nor reported by then never reached the Client.
+// finishResume makes a session ready once its resubmissions, including acks, are applied. If by then
+// the Client has neither settled nor reported a delivery, that delivery never reached the Client.
 func (s *Session) finishResume() {
 	if !s.Served() {
 		return
@@ -155,8 +155,8 @@ func (s *Session) isClaim(m *Message) bool {
 	return s.state != ready && (len(s.claims) > 0 || len(m.Ranges) > 0 && s.server.handler.MayBeReassigned(s.id))
 }
 
-// RefuseClaim notes that a channel no longer has messages that the session claimed. The
-// Client is told when the session is ready.
+// RefuseClaim notes that the session claimed messages for a channel, but the channel no longer owns
+// them. The Client is told when the session is ready.
 func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
 	s.refused = append(s.refused, NewReassigned(channel, q, ranges))
 }

@@ -21,8 +21,8 @@ var (
 )
 
 // Statuses returns the status of the links on this broker, sorted by id. It omits a link whose
-// definition or assignment has just changed, so that a caller never sees the status from before its
-// own change.
+// definition or assignment has just changed, so that a caller that has changed a link never sees the
+// link's old status.
 func (e *Engine) Statuses() (list []httpapi.Link) {
 	v := e.views.current()
 	e.mu.Lock()
@@ -36,7 +36,7 @@ func (e *Engine) Statuses() (list []httpapi.Link) {
 }
 
 // Planned returns all links of the cluster, sorted by id. A link that can't run is "stopped". Every
-// other link is "starting" and names its broker, whose Statuses method has the real state.
+// other link is "starting" and names its broker. For the real state, call Statuses on that broker.
 func (e *Engine) Planned() (list []httpapi.Link) {
 	v := e.views.current()
 	for _, p := range v.links {

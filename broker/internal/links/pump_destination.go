@@ -12,8 +12,9 @@ import (
 type publisher struct {
 	*watchedChannel
 	confirms bool
-	// movesUserID is set if the destination would refuse another user's name in user_id. Without confirms
-	// it is set from the start, because the refusal would lose messages.
+	// movesUserID makes publish move another user's name from user_id to a header, because the
+	// destination would refuse that name. Without confirms a refusal would lose messages, so the field
+	// is then set from the start, unless the pump has TrustsUserID.
 	movesUserID bool
 	// These fields describe the messages that were published on the current channel.
 	largestBody       int
@@ -50,7 +51,8 @@ func (p *publisher) hasForeignUserID(o *Outgoing) bool {
 	return o.UserId != "" && o.UserId != p.end.User
 }
 
-// refusal relies on the code 406, with which a broker refuses a message's size, properties or headers.
+// refusal returns the destination's reason for refusing a message, or "". It recognizes a refusal by
+// the code 406, which a broker sends if it rejects a message's size, properties or headers.
 func (p *publisher) refusal() string {
 	if !p.confirms || p.failure() == nil || p.reason == nil || p.reason.Code != amqp.PreconditionFailed {
 		return ""
@@ -110,7 +112,7 @@ func (o *Outgoing) isMandatory() bool { return o.Mandatory || o.Exchange == "" }
 func (p *publisher) hasReturns() bool { return len(p.returns) > 0 }
 
 // takeReturns marks the messages that came back. A return does not say which publish it answers, so all
-// messages that look the same are marked: passing one twice is better than losing one.
+// messages that look the same are marked: it is better to send a message twice than to lose it.
 func (p *publisher) takeReturns(messages []*message) (reason string, err error) {
 	for p.hasReturns() {
 		r, found := <-p.returns, false

@@ -73,7 +73,7 @@ func (s *sender) run() {
 	})
 	if err != nil {
 		logger.Warn("a mirror did not get its checkpoint", "err", err)
-		_ = s.post(kindAbort) // If the abort is lost, the mirror's wait for a message times out.
+		_ = s.post(kindAbort) // If the abort is lost, the mirror times out waiting for the next message.
 		return
 	}
 	logger.Info("a mirror has its checkpoint", "bodies", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))

@@ -30,7 +30,7 @@ func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	up.tell("a.2 a.3")
 	bt.Must(t, down.QueueUnbind("reader", "old", "news", nil))
 	down.Bind("reader", "new", "news")
-	// This is what a link leaves if it is cut while it replaces its internal exchange.
+	// A link leaves an exchange like this behind if it is cut while it replaces its internal exchange.
 	const queue = "federation: news -> b1:down:news"
 	bt.Must(t, up.ExchangeDeclare(queue+" B", "fanout", true, true, true, false, nil))
 	line.cut(false)
@@ -99,7 +99,8 @@ func TestMessagesPassARingOfVhostsOnce(t *testing.T) {
 		deliveries = append(deliveries, s.read("#"))
 		s.federate("news", ring[(i+2)%3].uri(), `,"max-hops":9`)
 	}
-	// Links keep the order, so a message that went round again would come before the next.
+	// Links keep messages in order. So if a message went round the ring again, it would arrive before
+	// the next message.
 	for i, want := range []string{"b a", "c b", "a c", "b a"} {
 		word := fmt.Sprint("round", i)
 		ring[i%3].tell(word)
@@ -231,7 +232,7 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	})
 }
 
-// See rabbitmq/rabbitmq-server#14636 for a link that ends with messages left.
+// See rabbitmq/rabbitmq-server#14636 for a link that ends while messages are still waiting.
 func TestARenamedClusterEmptiesItsOldUpstreamQueue(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)

@@ -121,7 +121,8 @@ const (
 	operatorPolicy = `{"value":{"pattern":"^orders","definition":{"max-length":2},"priority":0,"apply-to":"queues"},"vhost":"shop","component":"operator_policy","name":"cap"}`
 )
 
-// A shovel that is stored although it lacks a destination, some limits, and a topic permission.
+// Other objects: some limits, a topic permission, and a shovel that is stored although it lacks a
+// destination.
 const (
 	shovel          = `{"value":{"src-uri":"amqp://","src-queue":"orders"},"vhost":"shop","component":"shovel","name":"away"}`
 	shopLimits      = `{"value":{"max-queues":1},"vhost":"shop","component":"vhost-limits","name":"limits"}`

@@ -79,7 +79,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 func TestStatusIncludesTheClusterState(t *testing.T) {
 	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": strings.Replace(nodesAnswer, "}]}]", `}]},{"name":"b3","running":false}]`, 1), "/api/cluster": clusterAnswer})
-	r := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK) // b3 is down, but the command still succeeds on b1.
+	r := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK) // b3 is down, but the command asks b1 and succeeds.
 	for _, want := range []string{"Broker b1  running", "b2 lacks 1,200", "2 seen", "12 ms"} {
 		if !strings.Contains(r.Stdout, want) {
 			t.Errorf("want %q in: %s", want, r.Stdout)

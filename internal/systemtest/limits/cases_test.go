@@ -35,7 +35,7 @@ func plays(t *testing.T, sizes ...string) {
 	t.Skip("skipped: run this test with make limits")
 }
 
-// size returns the short size, or the full size (all) if the flag -play is "all".
+// size returns its first argument if the flag -play is "all", and its second argument otherwise.
 func size(all, short int) int {
 	if *play == "all" {
 		return all
@@ -43,7 +43,7 @@ func size(all, short int) int {
 	return short
 }
 
-// abuse is one way of overloading the broker. It returns an error if the broker accepts the excessive
+// abuse is one way of overloading the broker. It returns an error if the broker fails to limit the
 // load. Before returning, it cleans up anything that would disturb other cases.
 type abuse func(ctx context.Context, b *broker) error
 
@@ -96,7 +96,7 @@ func TestCases(t *testing.T) {
 		wait(t, time.Second) // Also watch the bystander after the abuse has ended.
 		passed, longest, err := s.since()
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
-			t.Errorf("broker exited: %v; bystander: %d messages, longest gap %v, error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
+			t.Errorf("has the broker exited: %v; the bystander transferred %d messages, with a longest gap of %v and the error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
 		t.Logf("the case took %v; the bystander transferred %d messages, with a gap of at most %v; the broker uses %d MiB",
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)

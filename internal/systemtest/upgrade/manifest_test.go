@@ -20,7 +20,7 @@ type manifest struct {
 	Brokers []string  `json:"brokers"`
 	Ended   time.Time `json:"ended"` // when the last broker exited
 	Users   []user    `json:"users"`
-	// Redeclaring these exchanges must succeed. So must redeclaring the queues below with their arguments.
+	// Redeclaring these exchanges must succeed. The same holds for the queues below, with their arguments.
 	Exchanges []exchange `json:"exchanges"`
 	// Queues is the state of the queues one minute after the last broker exited.
 	Queues []queueState `json:"queues"`
@@ -52,9 +52,9 @@ func (m *manifest) user(name string) *user {
 }
 
 const (
-	// This long after manifest.Ended, all short TTLs have expired, and no long TTL has.
+	// At the time manifest.Ended + soon, all short TTLs have expired, and no long TTL has.
 	soon = time.Minute
-	// This long after manifest.Ended, all TTLs have expired and all producers are forgotten.
+	// At the time manifest.Ended + later, all TTLs have expired and all producers are forgotten.
 	later = 60 * 24 * time.Hour
 )
 
