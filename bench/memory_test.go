@@ -124,7 +124,7 @@ func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.alarmTail = 0 // The run's timer (alarm) would use the kernel's clock, not the bubble's.
+		r.alarmTail = 0 // Don't sleep on an alarm: that timer uses the kernel's clock, not the bubble's.
 		result, err = r.play(t.Context(), Target{Name: "memory", URLs: []string{"memory"}, Counters: slow})
 		if err != nil {
 			t.Fatal(err)

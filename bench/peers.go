@@ -19,8 +19,8 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if the brokers are already running. The field
-	// running then describes those brokers, and the load generator neither starts nor stops them.
+	// Program is started for each measurement. It is nil if the brokers are already running. In that
+	// case Peer.running describes those brokers, and the load generator neither starts nor stops them.
 	Program launch.Program
 	running *Target
 	// driver returns the driver for a cluster of the given size. It is nil if any AMQP driver works.

@@ -108,7 +108,7 @@ func TestLeanDriverIsRefusedForTLS(t *testing.T) {
 	for url, fine := range map[string]bool{"amqp://a": true, "amqps://a": false} {
 		peer := Peer{running: &Target{Name: "r", URLs: []string{url}}}
 		if err := peer.checkDriver(driver.Lean{}); (err == nil) != fine {
-			t.Errorf("%s with the lean driver: error %v, want accepted = %t", url, err, fine)
+			t.Errorf("%s with the lean driver: got error %v; the driver should be accepted: %t", url, err, fine)
 		}
 		if err := peer.checkDriver(driver.AMQP091{}); err != nil {
 			t.Errorf("%s with amqp091-go: error %v, want nil", url, err)

@@ -210,7 +210,7 @@ func TestLogFreesTopologyEntriesBelowCheckpoint(t *testing.T) {
 	b.CheckpointNow()
 	bt.Eventually(t, "the entries below the checkpoint to be freed", freed)
 	bt.Must(t, b.Stop(t.Context()))
-	// After a restart, the log finds the freed entries again if they were not compacted yet.
+	// A restart brings back the freed entries that were not compacted yet, so they must be freed again.
 	b = bt.StartIn(t, data)
 	bt.Eventually(t, "the entries to be freed again after the restart", freed)
 }

@@ -117,7 +117,8 @@ func TestOnlyTheRefusedMessageFails(t *testing.T) {
 			t.Errorf("message %d: %v, want a BrokerError for the bad messages and nil for the others", i, err)
 		}
 	}
-	// The queue holds every accepted message once, although most were sent several times.
+	// Most messages were sent several times, because the broker kept closing the channel. Still, the
+	// queue holds every accepted message once.
 	got := once(take(t, c, "q"))
 	if len(got) != n-n/50 {
 		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want %d", len(got), n-n/50)

@@ -28,9 +28,9 @@ func newWindow(count int, bytes int64) *window {
 	return &window{slots: make(chan struct{}, count), maxBytes: bytes}
 }
 
-// enter reserves room for a message of the given size. It returns ctx's cause if ctx ends,
-// ErrClosed if stopping is closed, and ErrTimeout once patience has passed. A negative patience
-// means no timeout.
+// enter reserves room for a message of the given size. It returns ctx's cause if ctx ends, and
+// ErrClosed if the channel "stopping" is closed. It returns ErrTimeout once it has waited for the
+// duration "patience"; a negative duration means no timeout.
 func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64, patience time.Duration) error {
 	var late alarm // The timer is set only if the caller has to wait.
 	defer late.release()

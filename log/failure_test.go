@@ -301,7 +301,7 @@ func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 		n := len(items)
 		synctest.Wait()
 		if len(q.mu.waiting) != 0 {
-			t.Fatal("the queue accepted more appends, want the appends that the writer has taken to count towards its limit")
+			t.Fatal("the queue accepted more appends; an append should still count towards the limit after the writer has taken it")
 		}
 		q.finished(n, n*size)
 		synctest.Wait()

@@ -29,7 +29,7 @@ func TestTheWriterReleasesItsBuffersAfterABurst(t *testing.T) {
 		c.wait()
 		c.wrote(100)
 		if !shouldRelease() || time.Since(began) != 2*idleTime {
-			t.Errorf("%v have passed since the burst; want the idle buffers released after exactly 2*idleTime", time.Since(began))
+			t.Errorf("the time since the burst is %v; want the idle buffers to be released after exactly 2*idleTime", time.Since(began))
 		}
 		if c.wait() != nil {
 			t.Error("an idle check is still scheduled after the buffers were released")

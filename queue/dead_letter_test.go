@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// letter returns the ops that enqueue a dead letter. The letter's content is the sequence number of
-// its Death record.
+// letter returns the ops that enqueue a dead letter. The dead letter's body is the sequence number
+// from the given Death record.
 func letter(of Death, settled uint64, to ...entry.QueueID) []byte {
 	body := fmt.Sprint(of.Sequence)
 	return append(AppendEnqueue(AppendDeadLetter(nil, of, settled), to, len(body)), body...)
@@ -42,7 +42,8 @@ func (s *side) changeLeader() []DeadRun {
 	return s.d.InheritDead()
 }
 
-// expectLiving checks the contents of a queue. Redelivered messages have the suffix r.
+// expectLiving checks the contents of a queue. In the expected text, the suffix "r" marks a
+// redelivered message.
 func (s *side) expectLiving(t *testing.T, q entry.QueueID, want string) {
 	t.Helper()
 	var got []string

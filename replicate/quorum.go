@@ -19,8 +19,8 @@ const (
 	// QuorumLeader confirms an entry once it is on the leader's disk, provided that a majority answers
 	// the leader. The entry survives restarts, but may be lost if the leader's disk is lost.
 	QuorumLeader Quorum = 1
-	// QuorumAll confirms an entry once it is committed and is on the disks of as many voters as
-	// Config.Copies. If a mirror is lost, confirms wait until that mirror is back or replaced.
+	// QuorumAll confirms an entry once it is committed and is on the disks of all voters, at least
+	// Config.Copies of them. If a mirror is lost, confirms wait until that mirror is back or replaced.
 	QuorumAll Quorum = -1
 )
 
@@ -30,7 +30,7 @@ const (
 // confirming an entry depends on the quorum n:
 //
 //   - QuorumLeader: the entry is on this member's disk, and HeardFromMajority is true.
-//   - 1 < n < majority: n voters have the entry on disk, together with an entry of this term.
+//   - 1 < n < majority: n voters each have the entry on disk, and also an entry of this term.
 //   - QuorumMajority, or an n that equals the majority: the entry is committed. Being on the disks
 //     is not enough: an entry of an earlier term is safe only once an entry of this term is on a
 //     majority too (Raft, section 5.4.2).
@@ -46,13 +46,14 @@ const (
 // next leader has compared the log positions of N−n+1 members. Each of these members must be fenced:
 // it must refuse entries from older leaders (see Fence and DisableElectionTimeout). Like a commit, a
 // confirmation needs an entry of the current term. Suppose that n members hold the confirmed entry,
-// from term 2, and nothing newer. A member whose log ends in term 3 would win an election against them.
+// from term 2, and nothing newer. A member whose log ends in term 3 would win an election against them,
+// even if that member lacks the confirmed entry.
 //
 // In the following cases, such a quorum waits for the commit, as QuorumMajority does:
 //   - After TransferLeader, for as long as this member leads. The target of the transfer campaigns
 //     without asking for log positions, and may still campaign after the transfer seems to have failed.
-//   - While this member is fenced against terms as old as its own. A fence refuses every older
-//     leader, including this member.
+//   - While this member has a fence for a term later than its own. The fence refuses every leader
+//     of an earlier term, including this member.
 //   - After this member has proposed or applied a membership change, until a later entry of this
 //     term is committed. Only then does a majority know how many log positions an election has to
 //     compare.

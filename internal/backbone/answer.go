@@ -26,7 +26,7 @@ const (
 )
 
 // askSubject returns the subject for join requests. Unlike other subjects, it contains no hash of the
-// cluster's founding brokers, because the sender does not know them yet.
+// cluster's founding brokers, because a broker that wants to join does not know the founders yet.
 func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
 
 // answers tracks the running calls of Config.Answer.
@@ -99,7 +99,8 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	}
 }
 
-// awaitAnswer reads replies until the final one. The callback waits for the next reply.
+// awaitAnswer reads replies until the final one. It gets each reply from the given callback, which
+// blocks until a reply arrives.
 func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)) ([]byte, error) {
 	for {
 		quiet, cancel := context.WithTimeout(ctx, quietFor)

@@ -78,8 +78,8 @@ func putBuffer(b []byte) {
 	buffers[class-smallestClass].Put(&b)
 }
 
-// gather copies a message's pieces into frames. part is the maximum payload of a frame, and room is
-// the number of bytes to leave free in front of each payload. An empty message becomes one frame.
+// gather copies a message's pieces into frames. Each frame has at most "part" bytes of payload, with
+// "room" bytes left free in front of the payload. An empty message becomes one frame.
 func gather(payload [][]byte, total, part, room int) []*frame {
 	frames := make([]*frame, 0, 1+max(total-1, 0)/part)
 	piece := 0

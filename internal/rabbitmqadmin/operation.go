@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// listing is an object type of list or show.
+// listing describes a type of object that the command "list" or "show" can print.
 type listing struct {
 	verb, noun string
 	byVhost    bool   // whether --vhost narrows the list

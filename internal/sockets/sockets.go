@@ -93,8 +93,9 @@ func (l *Limit) keep(socket net.Conn) {
 	}
 }
 
-// Abandon records that the client of a socket has left, after Keep was called for that socket. If Add
-// later needs the socket's place, Add calls the callback, which must close the socket and must not block.
+// Abandon records that the client of a socket has left. It applies only to sockets for which Keep
+// was called earlier. If Add later needs the socket's place, Add calls the callback, which must
+// close the socket and must not block.
 func (l *Limit) Abandon(socket net.Conn, evict func()) {
 	if l == nil {
 		return

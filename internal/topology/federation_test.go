@@ -29,7 +29,7 @@ func TestAnUpstreamExchangeDropsWhatMayNotTravel(t *testing.T) {
 		{"another cluster of the same name", []any{hop("west", "shop", "2")}, true},
 	} {
 		if got := d.route("x", "key", amqp.Table{ReceivedFromHeader: c.header}); (len(got) == 1) != c.travels {
-			t.Errorf("%s: the message is routed to %q, want travels to be %t", c.name, got, c.travels)
+			t.Errorf("%s: the message is routed to %q; it should reach the queue: %t", c.name, got, c.travels)
 		}
 	}
 }
@@ -40,6 +40,6 @@ func TestAnUpstreamExchangeNeedsMaxHopsAndItsFormatLevel(t *testing.T) {
 		t.Errorf("without x-max-hops the answer is %v, want a channel error", refusal)
 	}
 	if before, at := CheckExchangeLevel(LinkLevel-1, x), CheckExchangeLevel(LinkLevel, x); before == nil || at != nil {
-		t.Errorf("the errors below and at LinkLevel are %v and %v, want only the first", before, at)
+		t.Errorf("the error is %v below LinkLevel and %v at LinkLevel, want an error only below LinkLevel", before, at)
 	}
 }

@@ -13,9 +13,9 @@ import (
 const maxLiteral = 32
 
 // policyIndex finds the policies for a name without trying every pattern. It stores each policy
-// under a literal, which is a text that every matching name contains ("orders." for `^orders\.`).
-// To find the policies, it looks up the substrings of the name. Patterns without such a literal are
-// stored under "", and tried for every name.
+// under a literal: a text that must occur in a name for the pattern to match ("orders." for
+// `^orders\.`). To find the policies, it looks up the substrings of the name. Patterns without such
+// a literal are stored under "", and tried for every name.
 type policyIndex struct {
 	byLiteral map[string][]*policy // each list in the order of comparePolicies
 	lengths   [maxLiteral + 1]int  // how many policies have a literal of each length

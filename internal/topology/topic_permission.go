@@ -36,7 +36,7 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// If remove is set, the op deletes the permission. If o.all is also set, the op deletes
+	// If remove is set, the op deletes the permission. If the field "all" is set too, the op deletes
 	// every topic permission of the user in the vhost.
 	remove, all bool
 }
@@ -99,7 +99,7 @@ func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte 
 	return dst
 }
 
-// TopicPermissions lists all topic permissions by user, vhost and exchange.
+// TopicPermissions lists all topic permissions, sorted by user, vhost and exchange.
 func (s *State) TopicPermissions() (list []TopicPermission) {
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
 		topics := s.users[name].topics

@@ -14,7 +14,7 @@ func TestAClusterBelowLinkLevelOffersNoExactlyOnce(t *testing.T) {
 	capabilities := s.propertiesFor(&net.TCPAddr{})["capabilities"].(amqp.Table)
 	for _, name := range []string{entry.LinkProducerCapability, entry.IdentityCapability} {
 		if capabilities[name] == true {
-			t.Errorf("the server has the capability %s, want it only from LinkLevel on", name)
+			t.Errorf("the server offers the capability %s, although the cluster's format level is below LinkLevel", name)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (w *writer) skipReassigned(d *delivery) {
 		w.answerGetEmpty(to)
 		return
 	}
-	if !to.noAck { // For a consumer without acks the gateway has given credit already.
+	if !to.noAck { // If the consumer is a no-ack consumer, the gateway has already given the credit back.
 		w.skip(to)
 	}
 }
@@ -125,9 +125,9 @@ func (w *writer) removeStale() {
 	}
 }
 
-// skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). For a
-// basic.get it appends get-empty to the given buffer. That frame fits because it is shorter than
-// the delivery that it replaces.
+// skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). If the
+// delivery answers a basic.get, skipAcked appends a get-empty frame to the given buffer. That frame
+// fits because it is shorter than the delivery that it replaces.
 func (w *writer) skipAcked(kept []byte, to *consumer) []byte {
 	if to.get {
 		return amqp.AppendMethod(kept, to.channel.number, &amqp.BasicGetEmpty{})

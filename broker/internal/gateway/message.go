@@ -90,8 +90,8 @@ type Message struct {
 	Deliveries  []queue.Delivery
 	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
 
-	// The meaning of these fields depends on Kind. They are used only by the constructor and the
-	// reader methods of each kind.
+	// The meaning of these fields depends on Kind. Only each kind's constructor and accessor methods
+	// use them.
 	seq, n, m, code uint64
 	quorum          int64
 	text            string

@@ -30,14 +30,14 @@ type socket struct {
 	in          *bufio.Reader
 	held        atomic.Int64  // bytes of the messages that were read and are not yet released
 	released    chan struct{} // wakes Read
-	readTimeout atomic.Int64  // the time that the last call of SetReadDeadline allowed
+	readTimeout atomic.Int64  // the latest read deadline, as a duration from the call of SetReadDeadline
 
 	sortsBindings atomic.Bool // see sortBindings
 
 	out struct {
 		sync.Mutex
 		*bufio.Writer
-		batches int // calls of batch in progress
+		batches int // number of running calls of socket.batch
 	}
 }
 
@@ -56,7 +56,7 @@ func (s *socket) Read(p []byte) (int, error) {
 		case <-s.closed:
 			return 0, net.ErrClosed
 		}
-		// The wait was this side's choice, so it must not count as missed heartbeats.
+		// This side chose to pause reading, so the pause must not count as missed heartbeats.
 		if timeout := time.Duration(s.readTimeout.Load()); timeout > 0 {
 			_ = s.SetReadDeadline(time.Now().Add(timeout))
 		}
@@ -123,7 +123,8 @@ func (s *socket) Close() error {
 	return nil
 }
 
-// closeAfter closes the socket closeTimeout after ctx has ended, unless stop is called before ctx ends.
+// closeAfter closes the socket once ctx has ended, with a delay of closeTimeout. Calling the returned
+// function before ctx ends cancels this.
 // The delay lets a healthy peer confirm the messages in flight, so that they are not passed twice.
 func (s *socket) closeAfter(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, func() { s.Close() }) })

@@ -14,8 +14,8 @@ type Copies interface {
 	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
 	Open(entry.GroupID) error
 	Run(*raftgroup.Loop)
-	// Forget removes a group from the log and records the group's last position: see
-	// replicate.Config.Promised.
+	// Forget removes a group from the log. It records the last position that this broker's copy had
+	// reached; replicate.Config.Promised explains how that position is used.
 	Forget(g entry.GroupID, reached entry.Position) error
 }
 
@@ -61,14 +61,14 @@ func (m *Member) openCopy(id entry.GroupID) error {
 // closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
 // is not a member. If the leader does not confirm that, closeCopy reopens the copy.
 func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
-	if err := m.persistMembers(); err != nil { // With the old members on disk, the next start would reopen the copy.
+	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the copy.
 		return err
 	}
 	if err := m.checkRemoved(ctx, id); err != nil {
 		return err
 	}
 	g := m.Groups.Get(id)
-	m.Groups.Delete(id) // Bodies are read from other brokers from now on.
+	m.Groups.Delete(id) // From now on, this broker fetches the group's message bodies from other brokers.
 	g.Loop().Stop()
 	g.Checkpoints().Wait()
 	g.Node().Ring().Release()

@@ -63,8 +63,9 @@ func (m *Store) spreadSome() bool {
 }
 
 // toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with
-// the destination group. The destination is 0 if the queue counts of these two groups differ by at
-// most allowed. The list is empty while all candidates are still being relocated.
+// the destination group. The destination is 0 if the difference between the queue counts of these
+// two groups is within the allowed limit. The list is empty while all candidates are still being
+// relocated.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

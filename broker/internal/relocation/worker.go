@@ -31,7 +31,7 @@ type Config struct {
 	// IsFlushed reports whether every broker has finished the publishes that it routed before the
 	// topology entry with the given index.
 	IsFlushed func(index uint64) bool
-	// Finish records in the topology that a queue's former group has none of its messages.
+	// Finish records in the topology that no message of a queue is left in the queue's former group.
 	Finish func(context.Context, *topology.Queue) error
 	// Keep is the minimum time for which a former group keeps a queue. During that time, a broker's own
 	// publishes, such as dead letters, can still reach the group that they were routed to. Zero means

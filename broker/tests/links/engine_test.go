@@ -44,7 +44,7 @@ func TestALinkContinuesAfterARestartButNotAfterARestore(t *testing.T) {
 	putLocalShovel(t, b)
 	awaitOnlyLink(t, b, httpapi.LinkRunning)
 	saved := bt.BackupOf(t, b, "")
-	bt.RestoreTo(t, b, "", saved, 200) // The existing shovel's owner is no conflict.
+	bt.RestoreTo(t, b, "", saved, 200) // The shovel already exists and has an owner, but that causes no conflict.
 	bt.StopBroker(t, b)
 	b = bt.StartIn(t, data)
 	awaitOnlyLink(t, b, httpapi.LinkRunning)
@@ -68,7 +68,7 @@ func TestALinkLeavesABrokerThatStopsServing(t *testing.T) {
 	bt.Request(t, c.Brokers[first], bt.Guest, "PUT", "broker/settings", `{"clients":"stopped"}`, 204)
 	second := awaitOnlyLink(t, at, httpapi.LinkRunning, first).Node
 	c.Stop(second)
-	bt.Within(t, 10*time.Second, "the link is on b3, without the leader's wait", func() bool { return bt.Get[[]httpapi.Link](t, at, "links")[0].Node == "b3" })
+	bt.Within(t, 10*time.Second, "the link to move to b3 before the stopped broker counts as expired", func() bool { return bt.Get[[]httpapi.Link](t, at, "links")[0].Node == "b3" })
 	awaitOnlyLink(t, at, httpapi.LinkRunning)
 	expectShovelled(t, at, "moved")
 }

@@ -82,10 +82,10 @@ func noCommand(c *cli.Context, given string) error {
 // exit.NotFound.
 const notFoundHint = "hint if not found"
 
-// checkNamedArguments detects rabbitmqadmin's name=x syntax. takes is the number of arguments that
-// the command expects. "name=x" is also a valid object name. So such an argument is rejected only
-// by commands that would create the object, and only if it does not follow "--". Other commands add
-// a hint if the object is not found.
+// checkNamedArguments detects rabbitmqadmin's name=x syntax. The parameter "takes" is the number of
+// arguments that the command expects. Because "name=x" is also a valid object name, such an argument
+// is rejected only by commands that would create the object, and only if it does not follow "--".
+// Other commands add a hint if the object is not found.
 func checkNamedArguments(c *cli.Context, takes int) error {
 	args := c.Args().Slice()
 	var named, values []string

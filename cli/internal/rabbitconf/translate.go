@@ -20,7 +20,7 @@ type Translation struct {
 // Flag is a setting that was translated to a flag of mirrormq serve.
 type Flag struct {
 	Name, Value string
-	From        Setting // has no place if the flag reproduces a default of RabbitMQ
+	From        Setting // From.Place() is "" if the flag reproduces a default of RabbitMQ
 	Note        string
 }
 
@@ -81,7 +81,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	return t.Translation
 }
 
-// addLocalHTTP opens HTTP on loopback beside HTTPS, unless HTTPS has taken that port.
+// addLocalHTTP opens HTTP on loopback port 15672 beside HTTPS, unless HTTPS has taken that port.
 func (t *translator) addLocalHTTP() {
 	if slices.ContainsFunc(t.Flags, func(f Flag) bool { return f.Name == "https" && strings.HasSuffix(f.Value, ":15672") }) {
 		t.set("http", "-", Setting{}, "https uses its port")
@@ -98,11 +98,11 @@ type translator struct {
 	seed   []Setting         // the settings about the first user and vhost
 	// installation is nil if only a file is translated. The variables and plugins are then unknown.
 	installation *installation
-	given        map[string]string // the flags that take precedence, with their values
+	given        map[string]string // flags that the caller has set, with their values; they take precedence
 	errs         []error           // settings that can't work
 }
 
-// supersedes lists the given flags that take precedence over a translated flag of another name.
+// supersedes maps a translated flag to the other flags that override it if the caller has set them.
 var supersedes = map[string][]string{
 	"cluster": {"join"}, "backbone": {"cluster", "nats"}, "cluster-secret": {"cluster-secret-file"},
 	"admin-password": {"admin-user", "admin-password-file"}, "guest-password": {"admin-user", "no-guest"},
@@ -110,7 +110,7 @@ var supersedes = map[string][]string{
 	"no-guest": {"guest-password"},
 }
 
-// yieldToGiven removes the flags that a given flag overrides.
+// yieldToGiven removes each translated flag that is overridden by a flag in translator.given.
 func (t *translator) yieldToGiven() {
 	t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool {
 		others := slices.DeleteFunc(slices.Clone(supersedes[f.Name]), func(flag string) bool { return t.given[flag] == "false" })
@@ -200,7 +200,8 @@ func (t *translator) add(s Setting) {
 	t.leaveRisky(s, aboutSecurity.MatchString(s.Key), "MirrorMQ has no such setting")
 }
 
-// aboutSecurity matches text that can't be ignored safely, such as a misspelt default_password.
+// aboutSecurity matches text that seems to concern security, and so can't be ignored safely. An
+// example is the unknown key default_password, a misspelling of default_pass.
 var aboutSecurity = regexp.MustCompile(`(?i)auth|ssl|tls|cert|verify|pass|loopback|credential|permission|default_user|definitions|listener|interface`)
 
 // listener returns a handler that sets the named flag to a listener's address. A port without a

@@ -8,7 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// The test's own process id simulates an id that another process got after the broker crashed.
+// After a broker has crashed, another process may get its process id. The test's own process plays
+// that other process.
 func TestAStalePIDIsNotAdopted(t *testing.T) {
 	server := httptest.NewUnstartedServer(nil)
 	defer server.Close()
