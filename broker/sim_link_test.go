@@ -22,9 +22,9 @@ type simOut struct {
 	progress                time.Duration
 	arrives                 time.Duration // arrival time of the previous frame
 	fullUntil               time.Duration
-	// For the Transfer class, consumed counts the written messages for which the receiver has returned
-	// credit, and queued counts the messages that are not written yet. refused is set if a send found no
-	// room.
+	// For the Transfer class, the field consumed counts the written messages for which the receiver has
+	// returned credit, and the field queued counts the messages that are not written yet. The field
+	// refused is set if a send found no room.
 	consumed, queued uint64
 	refused          bool
 }

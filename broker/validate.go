@@ -106,7 +106,7 @@ func (c Config) validateJoin(refuse func(format string, args ...any)) {
 		return
 	}
 	if len(c.Cluster) > 0 {
-		refuse("cluster and join: give only one of them; cluster creates a new cluster, and join joins a running one")
+		refuse("cluster and join: give only one of them; use cluster to create a new cluster, or join to enter a running one")
 	}
 	for _, at := range append([]string{c.Backbone}, c.Join...) {
 		if _, _, err := net.SplitHostPort(at); err != nil {

@@ -48,7 +48,7 @@ func TestHeldPipeBuffersWrites(t *testing.T) {
 	write("2", 1)
 	p.hold()
 	write("3", 1)
-	p.release() // The pipe is still held once, but this flushes all buffered bytes.
+	p.release() // One of the two holds remains, but this call flushes all buffered bytes.
 	if len(socket.writes) != 2 {
 		t.Errorf("the socket got the writes %q, want two", socket.writes)
 	}

@@ -24,7 +24,7 @@ type Config struct {
 	// Jitter returns a random number in [0, 1). It is used to spread repeated campaigns over time.
 	Jitter func() float64
 	// BalanceLimiter paces transfers of leadership to preferred leaders. All electors of a broker
-	// share one; nil turns balancing off.
+	// share one limiter. A nil limiter turns balancing off.
 	BalanceLimiter *BalanceLimiter
 	// Timing holds the timeouts. Fields that are zero get their defaults.
 	Timing Timing

@@ -18,8 +18,8 @@
 // # A round
 //
 // In a round, the mirrors of a group agree that the leader is lost and compare their log positions.
-// A beat is a leader's heartbeat. The times below are the defaults of the type Timing. They grow up
-// to threefold while beats arrive late.
+// A beat is a leader's heartbeat. The times below are the defaults of the type Timing. While beats
+// arrive late, these times grow by a factor of up to three.
 //
 //  1. A mirror opens a round when it has had no beat for 300 ms (LeaderTimeout), or when
 //     the backbone has lost the route to the leader. It makes raft forget the leader and
@@ -58,19 +58,20 @@
 // the owner counts how many living brokers miss each broker (LocalState.Missed).
 //
 // If a leader has been missed for 200 ms (missedTime), it transfers leadership to the mirror that the
-// fewest brokers miss, provided that more brokers miss the leader. Balancing later returns leadership
-// to the preferred leader, unless that broker was missed within the last Timing.BalanceCooldown.
-// This cooldown doubles each time, so a flapping link causes fewer and fewer transfers.
+// fewest brokers miss, provided that fewer brokers miss that mirror than miss the leader. Balancing
+// later returns leadership to the preferred leader, unless that broker was missed within the last
+// Timing.BalanceCooldown. This cooldown doubles each time that broker loses leadership to a fault,
+// so a flapping link causes fewer and fewer transfers.
 //
 // A rejected alternative was to let the third broker campaign. But that broker knows only its own
 // links: with two links cut, brokers would depose one another in turn.
 //
 // # Ack quorums below a majority
 //
-// A message may be confirmed once n disks have it, where 1 < n < majority. In that case, a majority
-// of the N members may lack a confirmed message. The winner of a round therefore needs the positions
-// of N−n+1 members: a set of that size always includes one of the n members that have the message
-// (Flexible Paxos: Howard, Malkhi and Spiegelman 2016, section 3).
+// A message may be confirmed once n disks have it, where 1 < n < majority. In that case, it is
+// possible that a majority of the N members does not have a confirmed message. The winner of a round
+// therefore needs the positions of N−n+1 members: a set of that size always includes one of the n
+// members that have the message (Flexible Paxos: Howard, Malkhi and Spiegelman 2016, section 3).
 //
 // Such a position counts only when it is fenced: before the mirror sends the position, it begins to
 // refuse leaders whose terms are below the round's number (the action Fence). Without the fence, the
@@ -80,8 +81,8 @@
 // positions, the mirror with the best known position campaigns. Its promotion to leader counts as
 // unclean, which means that a confirmed message may be lost.
 //
-// In groups without such quorums, the mirrors of a round also stop listening to the old leader
-// (Elector.RefusesBelow). But they listen again if the round loses its majority.
+// In groups without ack quorums below a majority, the mirrors of a round also stop listening to the
+// old leader (Elector.RefusesBelow). But they listen again if the round loses its majority.
 //
 // # Messages
 //

@@ -47,8 +47,8 @@ func (r Reason) String() string {
 type MirrorPosition struct {
 	Broker   string
 	Position entry.Position
-	// Fenced is true if the mirror had a fence, so that earlier leaders could no longer append after
-	// Position.
+	// Fenced is true if the mirror had a fence, which means that it durably refused earlier leaders.
+	// Those leaders could then no longer append entries after Position.
 	Fenced bool
 	// Unfit is true if the mirror's log was hanging or the mirror's broker was being stopped.
 	Unfit bool
@@ -58,7 +58,7 @@ type MirrorPosition struct {
 // report or, if that report got lost, from a mirror's own observation.
 type Promotion struct {
 	Group entry.GroupID
-	// When is the time at which this broker learned of the new leader.
+	// When holds the time at which this broker learned of the new leader.
 	When time.Time
 	// From is the previous leader, "" if none was known; To is the new one.
 	From, To string
@@ -79,8 +79,8 @@ type Promotion struct {
 // arrives, the mirror records its own observation.
 const promotionWait = 200 * time.Millisecond
 
-// promoted records a change of leader and returns the reason for it. It must be called
-// before e.leader changes.
+// promoted handles a change of leader: it records the change and returns the reason for it. The
+// method must be called before e.leader changes.
 func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 	if e.pendingPromotion != nil {
 		e.publishPending()
@@ -113,8 +113,8 @@ func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 			p.Clean, p.Positions = e.lastCampaign.clean, e.lastCampaign.positions
 		}
 		if p.Reason == Raft && known {
-			// The previous leader may have transferred leadership. Its message with the
-			// reason can arrive later than the leadership itself.
+			// The previous leader may have transferred leadership. Its message that gives the reason
+			// for the transfer can arrive after this broker has become the leader.
 			e.pendingPromotion, e.pendingUntil = &p, now.Add(promotionWait/2)
 			break
 		}

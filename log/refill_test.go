@@ -25,7 +25,7 @@ func mustRefill(t testing.TB, l *Log, g entry.GroupID, list ...Entry) {
 	}
 }
 
-// some returns a group's entries at the given indexes.
+// some is a helper that returns a group's entries at the given indexes.
 func some(g entry.GroupID, term uint64, size int, indexes ...uint64) []Entry {
 	var list []Entry
 	for _, i := range indexes {
@@ -263,7 +263,8 @@ func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 }
 
 // Two checkpoints are installed in turn. The first checkpoint replaces entries at lower indexes than
-// the second does. Those entries were written after the refill, and must not reappear.
+// the second does. The entries that the first one replaces were written after the refill, and must
+// not reappear.
 func TestASecondInstallDoesNotRestoreReplacedEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
@@ -360,8 +361,8 @@ func TestLiveEntriesSkipsReleasedEntries(t *testing.T) {
 }
 
 // A checkpoint replaces only records that were written before it. Suppose that compaction copied a
-// conflicting entry during the checkpoint's installation. The copy would be a later record, so it
-// would survive.
+// conflicting entry during the checkpoint's installation. The copy would be a later record than the
+// checkpoint, so the checkpoint would fail to replace the conflicting entry.
 func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

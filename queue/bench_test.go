@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fill enqueues n messages of 32 bytes, spread over the queues. size is the number of
+// fill enqueues n messages of 32 bytes, spread over the queues. The last argument is the number of
 // messages per log entry.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
@@ -78,7 +78,8 @@ func BenchmarkApplyEnqueue(b *testing.B) {
 }
 
 // BenchmarkThrough measures a message's whole path through machine and dispatcher, in a queue with
-// a backlog: enqueue, delivery to one of two consumers, ack in ranges, and the applied Settle.
+// a backlog. The message is enqueued, delivered to one of two consumers, and acked as part of a
+// range. Then the Settle op is applied.
 func BenchmarkThrough(b *testing.B) {
 	const size = 100
 	for _, c := range []struct {

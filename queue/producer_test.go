@@ -29,7 +29,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 	}
 }
 
-// publishes returns a producer's enqueue ops, one per sequence number.
+// publishes is a helper that returns a producer's enqueue ops, one per sequence number.
 func publishes(queues []entry.QueueID, producer string, sequences ...uint64) (ops []byte) {
 	for _, sequence := range sequences {
 		ops = AppendProducerSequence(ops, "/", "", []byte(producer), sequence)
@@ -119,8 +119,8 @@ func TestSequencesAreTrackedPerUser(t *testing.T) {
 	p.expect(7, 0, 1)
 }
 
-// MirrorMQ 0.1.0 recorded sequence numbers without a user. They are still recognized for a day after
-// the upgrade.
+// MirrorMQ 0.1.0 did not record which user a sequence number belongs to. Such sequence numbers are
+// still recognized for a day after the upgrade.
 func TestARetryAfterTheUpgradeIsDeduplicated(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("", "p", 1, 2))

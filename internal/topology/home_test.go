@@ -67,7 +67,8 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 	}
 }
 
-// Older releases can't read the record of an arrival, so it must not exist below LinkLevel.
+// Queue.Arrival is the index of the entry that last changed the queue's group. Older releases can't
+// read its checkpoint record, so that record must not exist below the format level LinkLevel.
 func TestAQueuesArrivalIsRecordedFromLinkLevelOn(t *testing.T) {
 	d := newDriver(t)
 	q := d.queue("q")

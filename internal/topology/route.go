@@ -15,8 +15,8 @@ type walk struct {
 	parsed  bool // set once w.headers has been called
 
 	dst []*Queue
-	// leaves counts the leaves that added destinations. A leaf holds the destinations for
-	// one key of a routing index. While only one leaf has added any, dst is sorted and has no duplicates.
+	// leaves is the number of leaves that added destinations. A leaf holds the destinations for one key
+	// of a routing index. While only one leaf has added destinations, dst is sorted and has no duplicates.
 	leaves int
 	// If the message has several keys, this map holds the visited leaves. Without the map, each key
 	// that matches a leaf would add the leaf's queues to dst again.
@@ -37,9 +37,9 @@ func (w *walk) headersTable() amqp.Table {
 
 // Route appends to dst the queues that get a message published to the named exchange. Each queue
 // appears once, in declaration order. Route follows bindings between exchanges. If an exchange has
-// no matching binding, Route follows its alternate exchange. The function headers returns the
-// message's headers. It is called at most once, and only if an exchange needs them; a nil
-// function means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
+// no matching binding, Route follows its alternate exchange. Route gets the message's headers by
+// calling headers(), at most once, and only if an exchange needs them; a nil function means no
+// headers. The only errors are NoSuchVhost and NoSuchExchange. For a publish, also call CheckPublish.
 //
 // The slice more holds the keys of the message's CC and BCC headers. At every exchange on the
 // way, a binding matches if it matches any of the message's keys.

@@ -19,8 +19,8 @@ import (
 // MaxDefinitions is the maximum size of a definitions file, in bytes.
 const MaxDefinitions = 64 << 20
 
-// definedIn says whether an import is restricted to one vhost, and to which. In a restricted import,
-// the objects may omit their vhost.
+// definedIn says whether an import is restricted to one vhost, and names that vhost. In a
+// restricted import, the objects may omit their vhost.
 type definedIn struct {
 	vhost string
 	only  bool

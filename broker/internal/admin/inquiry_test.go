@@ -73,7 +73,7 @@ func TestResponsesListTheUnresponsiveBroker(t *testing.T) {
 func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	fakes[0].connectionList = nil
-	for name := range fakes[0].others { // The broker timed out a moment ago.
+	for name := range fakes[0].others { // Pretend that one of the other brokers timed out a moment ago.
 		s.others.silent = map[string]time.Time{name: time.Now()}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(peer))); w.Code != http.StatusNoContent || len(fakes[1].closed)+len(fakes[2].closed) != 1 {

@@ -19,7 +19,7 @@ func TestLargeArgumentsOfConsumersAreNotKept(t *testing.T) {
 	} {
 		kept := keptArguments(test.given)
 		if !reflect.DeepEqual(kept, test.kept) {
-			t.Errorf("of %d arguments, the broker kept %v, want %v", len(test.given), kept, test.kept)
+			t.Errorf("a consumer gave %d arguments: the broker kept %v, want %v", len(test.given), kept, test.kept)
 		}
 		if consumerPriority(kept) != consumerPriority(test.given) {
 			t.Errorf("the kept arguments %v change the consumer's priority", kept)

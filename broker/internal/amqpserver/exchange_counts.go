@@ -16,7 +16,8 @@ type exchangeCounts struct{ in, out atomic.Uint64 }
 
 type exchangeKey struct{ vhost, name string }
 
-// fewExchanges is a margin: the counts of this many deleted exchanges may remain without a cleanup.
+// fewExchanges is a margin: after a cleanup, the map of counts may grow to twice its size plus this
+// many entries before it triggers the next cleanup.
 const fewExchanges = 1000
 
 // countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
@@ -28,8 +29,8 @@ type countedExchanges struct {
 	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
 }
 
-// of returns an exchange's counts. When the exchange is deleted, both the counts and
-// the routes that point to them are dropped.
+// of is a lookup that returns an exchange's counts. When the exchange is deleted, both the counts
+// and the routes that point to them are dropped.
 func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})
 	counts, known := x.counts.Load(key)
@@ -56,7 +57,7 @@ func (x *countedExchanges) bound(m Metadata, size int64) {
 func (x *countedExchanges) forgetDeleted(m Metadata) {
 	x.counts.Range(func(key, _ any) bool {
 		exchange := key.(unique.Handle[exchangeKey]).Value()
-		m.View(func(s *topology.State) { // Delete under the lock: the exchange may be redeclared right after.
+		m.View(func(s *topology.State) { // Without the lock, the exchange could be redeclared between the check and the delete.
 			if s.Exchange(exchange.vhost, exchange.name) == nil {
 				if _, was := x.counts.LoadAndDelete(key); was {
 					x.size.Add(-1)

@@ -97,8 +97,8 @@ func (s *Server) isElsewhere(q *topology.Queue) bool {
 	return q.Group >= entry.Volatile && q.Group != s.metadata.MemoryGroup()
 }
 
-// declareOrFind declares a queue that may already exist. If the existing queue is deleted for being
-// unused before the client is answered, declareOrFind retries.
+// declareOrFind declares a queue that may already exist. Before the client is answered, the existing
+// queue may be deleted because it is unused. In that case, declareOrFind retries.
 func (ch *channel) declareOrFind(ctx context.Context, wanted topology.Queue, noWait bool) error {
 	metadata := ch.conn.server.metadata
 	for {

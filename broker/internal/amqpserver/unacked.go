@@ -29,7 +29,8 @@ type chunk struct {
 //
 // Tags increase by one, so the map is a list of chunks indexed by tag/64. A chunk is freed as soon
 // as all its deliveries are settled, even in the middle of the list. One delivery that is never
-// acked therefore costs one chunk, and 8 bytes for every 64 deliveries after it.
+// acked therefore keeps one chunk in memory, plus an 8-byte slot in the list for every 64 later
+// deliveries.
 type unacked struct {
 	mu struct {
 		sync.Mutex
@@ -184,7 +185,7 @@ func (u *unacked) drop() {
 	u.mu.chunks, u.mu.spare, u.mu.count = nil, nil, 0
 }
 
-// of returns the number of unacked deliveries from q, and the approximate time of the oldest one:
+// of(q) returns the number of unacked deliveries from q, and the approximate time of the oldest one:
 // the time of the first delivery in its chunk. The method scans all unacked deliveries.
 func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	u.mu.Lock()

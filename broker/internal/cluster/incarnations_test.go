@@ -23,7 +23,8 @@ func TestBrokersShareKnownIncarnations(t *testing.T) {
 }
 
 // b1 first connects to a peer after the peer has lost its data, so b1 mistakes the peer for a new
-// broker. When the peer comes back as a replacement, b1 must not trust it before it is admitted.
+// broker. When the peer comes back as a replacement, b1 must not trust the peer until the cluster
+// has admitted that replacement.
 func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout

@@ -9,7 +9,8 @@ import (
 )
 
 // table lists all metrics. A row holds the kind, MirrorMQ's name, RabbitMQ's name, the help text and
-// the way to read the value. The table omits RabbitMQ's metrics about Erlang and RabbitMQ's disk format.
+// the way to read the value. The table omits those metrics of RabbitMQ that describe Erlang or
+// RabbitMQ's disk format.
 var table = []family{
 	{standard, "connection_churn_metrics", []metric{
 		{counter, "connections_opened_total", "connections_opened_total", "Client connections opened.", total(func(t totals) uint64 { return t.ConnectionsOpened })},

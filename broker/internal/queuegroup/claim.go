@@ -59,13 +59,13 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 // leaderCheckInterval is how often a waiting caller checks that this broker still leads.
 const leaderCheckInterval = 50 * time.Millisecond
 
-// leading runs f on the loop if this broker is the leader. It first waits until the gateways have
-// reported their unacked messages. If confirm is set, it also confirms this broker's leadership
-// before it runs f. If it returns an error, f has not run.
+// leading is a helper that runs f on the loop if this broker is the leader. It first waits until the
+// gateways have reported their unacked messages. If confirm is set, it also confirms this broker's
+// leadership before it runs f. If the helper returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term when the call began; owned by the loop
-	var answered atomic.Bool // also set when the caller gives up, so that f can't claim messages later
+	var answered atomic.Bool // set by the first answer, or when the caller gives up, so that f can't claim messages later
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {
 			return

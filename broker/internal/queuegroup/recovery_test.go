@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-// slowly simulates a slow link. It passes a peer's messages to the leader one at a time. After each
-// message, it runs the leader's loop until the leader is idle.
+// slowly is a helper that simulates a slow link. It passes a peer's messages to the leader one at a
+// time. After each message, it runs the leader's loop until the leader is idle.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Remote.(link), true
 	var waiting []*gateway.Message
@@ -45,9 +45,9 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-// A client acks messages while its broker can't reach the leader. Those messages that other consumers
-// get meanwhile stay with these consumers. The remaining messages count as settled once the broker is
-// back, and are not delivered again.
+// A client acks messages while its broker can't reach the leader. If another consumer gets one of
+// these messages meanwhile, that consumer keeps it. The remaining messages count as settled once the
+// broker is back, and are not delivered again.
 func TestMessagesWithResubmittedAcksAreNotDelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
@@ -157,8 +157,8 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 	return u, b1, b2
 }
 
-// Regression: a broker that had been paused was the first to report its messages to the next
-// leader. Other clients had since received and acked these messages, yet the broker delivered them
+// Regression: a broker that had been paused was the first to tell the next leader which messages it
+// held. Other clients had since received and acked those messages, yet the broker delivered them
 // again.
 func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){

@@ -21,8 +21,8 @@ func ReplaceCommand() *cli.Command {
 		ArgsUsage: "BROKER",
 		Description: `A broker that comes back with an empty data directory is kept out, because it has
 forgotten its votes and the messages it confirmed. This command removes the broker's
-old id from all groups and adds the broker as a new member. It gets all data from
-the others and then votes again. The other running brokers must form a majority.
+old id from all groups and adds the broker as a new member. The broker gets all data
+from the others and then votes again. The other running brokers must form a majority.
 Data that only this broker had is lost.
 
 First make sure that the data is really gone, and not just on an unmounted disk.

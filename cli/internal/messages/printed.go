@@ -2,8 +2,9 @@ package messages
 
 import "github.com/mirrormq/mirrormq/client"
 
-// maxPrinted is how many printed messages are remembered. It exceeds the number of acks that may
-// have been sent but not yet written to the broker's disk.
+// maxPrinted is how many printed messages are remembered. A printed message can be redelivered until
+// its ack is on the broker's disk, so this limit exceeds the number of acks that may have been sent
+// but not yet written to that disk.
 const maxPrinted = 1 << 17
 
 // publication identifies a message as MirrorMQ does, by producer name and sequence number. The

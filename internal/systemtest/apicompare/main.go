@@ -1,5 +1,6 @@
 // Command apicompare compares two reports of a ginkgo suite. A test that passes on RabbitMQ must
-// pass on MirrorMQ, unless it is listed as an exception. An exception must still fail on MirrorMQ.
+// pass on MirrorMQ, unless it is listed as an exception. A listed test that passes on MirrorMQ is an
+// error too, because it should be removed from the list.
 package main
 
 import (
@@ -67,7 +68,7 @@ type report struct {
 	}
 }
 
-// passed reports, for each test that ran, whether it passed.
+// passed returns a map that says, for each test that ran, whether the test passed.
 func passed(dir, broker string) (map[string]bool, error) {
 	results := make(map[string]bool)
 	for _, name := range []string{broker + ".json", broker + ".excepted.json"} {

@@ -34,7 +34,7 @@ func (r *run) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(r.random.Int64N(int64(high-low)))
 }
 
-// one injects a random fault into one broker, for a random time.
+// one is the step that injects a random fault into one broker, for a random time.
 func (r *run) one() {
 	r.t.Helper()
 	faults := []Fault{Killed, Killed, Paused, Paused, CutOff, Unheard, Mute, Deaf, Stopped, Lost}
@@ -49,8 +49,8 @@ func (r *run) one() {
 	r.play(faults[r.random.IntN(len(faults))], victim, lasts)
 }
 
-// two injects faults into two brokers, so that no majority is left for a while. Clients wait, and
-// continue when the majority is back.
+// two is the step that injects faults into two brokers, so that no majority is left for a while.
+// Clients wait, and continue when the majority is back.
 func (r *run) two() {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, 2*recoverTime)

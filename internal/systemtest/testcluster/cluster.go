@@ -168,8 +168,8 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove permanently removes b from the cluster, and waits until b's process has exited. asked is
-// the broker that gets the request. Afterwards, b's clients have no broker to connect to.
+// Remove permanently removes b from the cluster, and waits until b's process has exited. The
+// request goes to the broker given as "asked". Afterwards, b's clients have no broker to connect to.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -359,8 +359,8 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 }
 
 // Leader waits until a queue's group has a leader, and returns that broker. If several brokers
-// claim to lead, Leader returns the one with the highest term. It does not ask the brokers in the
-// optional list (without).
+// claim to lead, Leader returns the one with the highest term. Any brokers that are passed as the
+// last arguments are not asked.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

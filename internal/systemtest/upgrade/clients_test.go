@@ -17,7 +17,7 @@ import (
 // patience is the timeout for a broker's background work.
 const patience = time.Minute
 
-// secret is shared by the brokers of a cluster.
+// secret is the cluster secret, which all brokers of a cluster share.
 const secret = "the secret of this test"
 
 // cluster holds each broker's AMQP and HTTP address, as host:port.
@@ -110,7 +110,7 @@ func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 	})
 }
 
-// call is like ask, but fails the test on an error.
+// call sends an HTTP request with the function ask, and fails the test on an error.
 func call(t *testing.T, method, address, path string, body, answer any) {
 	t.Helper()
 	if err := ask(t.Context(), method, address, path, body, answer); err != nil {

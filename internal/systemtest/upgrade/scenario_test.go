@@ -73,7 +73,7 @@ func (w *writer) goOn() {
 	}
 }
 
-// declare declares a durable queue. If letters is not nil, that queue gets the dead letters.
+// declare declares a durable queue. The last argument, if not nil, is its dead-letter queue.
 func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue {
 	w.t.Helper()
 	if letters != nil {
@@ -386,7 +386,7 @@ func (w *writer) furtherKeys(life string) {
 	}
 	headers := amqp091.Table{"CC": []any{to[1].name}, "BCC": []any{to[2].name}}
 	w.publish("", to[0].name, amqp091.Publishing{Headers: headers, Body: []byte("for three")}, to...)
-	delete(headers, "BCC") // The expected messages share this table.
+	delete(headers, "BCC") // The expected messages share this table, and must not have a BCC header.
 }
 
 // probe returns a message that the exchange routes as r describes.
