@@ -29,8 +29,8 @@
 //   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only 25 %
 //     faster than MirrorMQ. The driver in driver/lean.go uses far less CPU than amqp091-go.
 //   - At full load about 100 messages share each fsync. Two kinds of overhead remain. One is
-//     copying: by the NATS server between brokers (3 to 4 %), and by raft (1 %). The other is the
-//     wait for one batch's fsync before the next batch is built.
+//     copying: the NATS server copies data between brokers (3 to 4 %), and raft makes copies too
+//     (1 %). The other is the wait for one batch's fsync before the next batch is built.
 //   - For single messages the main cost is thread switches. With three brokers, a confirm passes
 //     through four processes, and a switch takes 5 to 10 µs. To save switches, no thread waits in
 //     an fsync, and Go's monitor thread is woken rarely (package internal/processors).

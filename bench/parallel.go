@@ -13,7 +13,7 @@ import (
 // queues and their clients one by one would take minutes.
 const openers = 16
 
-// each calls f for 0 to n-1, with limited concurrency (see openers), and returns the first error.
+// each runs f(0) to f(n-1), with limited concurrency (see openers), and returns the first error.
 // After a failure no more calls begin.
 func each(n int, f func(i int) error) error {
 	var next atomic.Int64

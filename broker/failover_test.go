@@ -151,8 +151,8 @@ func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 	}
 }
 
-// The active consumer stays active when the leader is lost, whichever consumer reattaches first.
-// The next consumer takes over when the active one leaves.
+// When the leader is lost, the active consumer stays active, even if another consumer reattaches
+// first. The next consumer takes over when the active one leaves.
 func TestSingleActiveConsumerSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)

@@ -22,7 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The topology may use Config.MemoryLimit/topologyShare or leastTopology bytes, whichever is larger.
+// The topology's size limit in bytes is max(Config.MemoryLimit/topologyShare, leastTopology).
 const (
 	topologyShare = 4
 	leastTopology = 16 << 20
@@ -100,8 +100,8 @@ func (b *Broker) newMember(store *metadata.Store, copies membership.Copies, keep
 	})
 }
 
-// openGateways creates the missing gateways to the cluster's groups, local or remote, and updates
-// the number of voters in the existing ones.
+// openGateways creates a gateway for each of the cluster's groups, local or remote, that has none yet.
+// It also updates the number of voters in the existing gateways.
 func (b *Broker) openGateways(m *topology.Members) {
 	open := func(id entry.GroupID, voters int) {
 		if w := b.gateways.Get(id); w != nil {

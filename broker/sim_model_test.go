@@ -259,7 +259,7 @@ func (m *simModel) settle(q *simQueue, id entry.MessageID) {
 	q.live--
 }
 
-// given is called when a broker receives a delivery from the leader of a term. A deposed leader
+// given (a hook) runs when a broker receives a delivery from the leader of a term. A deposed leader
 // must not deliver. But deliveries that it sent earlier may arrive late if the receiving broker was
 // paused, and the pause was too short for that broker to notice.
 func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, term uint64) {
@@ -375,7 +375,7 @@ func (s *simulation) reaches(g entry.GroupID, p *simProcess) bool {
 	return leader == nil || leader == p.of || leader.process.up[p.of.name]
 }
 
-// alone checks that a queue's single active consumer stays active until it leaves.
+// alone is the check that a queue's single active consumer stays active until it leaves.
 func (m *simModel) alone(ch *simChannel, d simDelivery) {
 	q, now := m.queues[d.place()], &simActive{ch, ch.first[d.Consumer], m.s.now}
 	if !m.s.plan.single || d.Queue != m.s.queues[1] || d.Consumer == 0 || now.gone() {

@@ -27,7 +27,7 @@ type pending struct {
 	gone         bool             // true if only the caller of Publish still refers to the record
 	generation   *generation
 	// nacks counts the nacks that arrived promptly (see promptNack). retryAt is the earliest time for
-	// the next retry after a nack. again is the time of the previous such retry.
+	// the next retry after a nack. The field "again" holds the time of the previous such retry.
 	nacks          int
 	retryAt, again time.Time
 }

@@ -87,14 +87,14 @@ func (p *Producer) dropEmpty() {
 	}
 }
 
-// lost reports whether the broker has not acked a message and the message's channel is gone.
+// lost reports whether a message's channel is gone and the message has no ack from the broker.
 // REQUIRES: r.settled() is true, and mu is held.
 func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
 // sweep gives results to the messages at the front of the flight list whose confirms have arrived.
-// If all is set, it checks the whole list.
+// If the parameter "all" is true, sweep checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()

@@ -247,9 +247,8 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 }
 
 // inOrder sorts certificates as TLS sends them: the key's certificate, then its issuer, and so on.
-// The remaining certificates follow, because a cross-signed issuer has two certificates, and both
-// are useful.
-// It returns nil if no certificate matches the key.
+// Certificates outside that chain are kept and come last, because a cross-signed issuer has two
+// certificates, and both are useful. inOrder returns nil if no certificate matches the key.
 func inOrder(list []*x509.Certificate, key crypto.Signer) []*x509.Certificate {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok {

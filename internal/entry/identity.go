@@ -11,17 +11,18 @@ const (
 	// IdentityKey names a boolean argument of basic.consume, and the header that the server then adds
 	// to the deliveries. The server removes any header of that name that the publisher set.
 	IdentityKey = "x-mirrormq-identity"
-	// LinkProducerCapability is the capability of a server that stores a message without its two
-	// producer headers if the producer's name starts with LinkProducerPrefix.
+	// LinkProducerCapability is the capability of a server that recognizes the links' producers. If a
+	// producer's name starts with LinkProducerPrefix, such a server stores the producer's messages
+	// without the two producer headers.
 	LinkProducerCapability = "mirrormq_link_producers"
 	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
-	// its queue is deleted while the publish is on its way.
+	// the destination queue is deleted while the publish is on its way.
 	LinkProperty = "mirrormq_link"
 	// ClusterIDProperty is the server property that holds the cluster's id as 16 hexadecimal digits. Two
 	// clusters may have the same name, and federation tells them apart by their ids. A new cluster
 	// lacks the property until its brokers have agreed on an id.
 	ClusterIDProperty = "mirrormq_cluster_id"
-	// LinkNetwork is the network of the client address that a link gives its in-process connections.
+	// LinkNetwork marks a link's in-process connections: it is the network name in their client address.
 	LinkNetwork = "link"
 	// LinkProducerPrefix starts the names of the links' producers.
 	LinkProducerPrefix = "mirrormq-link/"
@@ -40,7 +41,8 @@ type Identity struct {
 	// queue. A broker that starts on old data has a new session, so its messages get new identities.
 	Session SessionID
 	// LostBrokers counts the brokers that a recovery from a survivor has excluded. The recovery commits
-	// the survivor's last entries, whose ids and sessions the lost majority may have used otherwise.
+	// the survivor's last entries, but the lost majority may have used the same ids and sessions for
+	// other messages.
 	LostBrokers uint32
 	Message     MessageID
 }

@@ -21,7 +21,7 @@ type format struct {
 	name, since, code, constant, value, drawn string
 }
 
-// noFormats lists constants that are not format versions, although their names suggest it.
+// noFormats lists constants that are named like format versions, but are not format versions.
 var noFormats = map[string]bool{
 	"broker/internal/amqpserver/handshake.go compatibleVersion": true,
 	"broker/version.go Version":                                 true,

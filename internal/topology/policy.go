@@ -48,7 +48,7 @@ type policy struct {
 	Policy
 	matcher         *pattern.Matcher
 	literal         string // see policyIndex
-	classic, quorum bool   // for each of these queue types: whether it supports all settings of the policy
+	classic, quorum bool   // whether classic queues, and whether quorum queues, support all of the policy's settings
 }
 
 type policyKey struct {
@@ -112,8 +112,8 @@ func (ps *policies) remove(key policyKey) *policy {
 	return removed
 }
 
-// of is the lookup of the policies that apply to a queue, or to an exchange if queueType is "".
-// It returns nil if none apply.
+// of (as in "the policies of a queue") returns the policies that apply to a queue, or to an exchange
+// if queueType is "". It returns nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {

@@ -114,7 +114,7 @@ type window struct{ age, incr time.Duration }
 // windows holds the requested windows for queue lengths and for message rates.
 type windows struct{ lengths, rates window }
 
-// numbers estimates how many history values the windows yield per queue.
+// numbers returns an estimate of how many history values these windows yield per queue.
 func (w windows) numbers(interval time.Duration) int {
 	return 3*int(w.lengths.age/max(w.lengths.incr, interval)) + len(messageCounters)*int(w.rates.age/max(w.rates.incr, interval))
 }
@@ -223,7 +223,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest requested tick.
 	add := func(row *historyRow) {
-		if sample := row.sample(); !sample.stale { // With stale samples, a chart would show a stall and then a spike.
+		if sample := row.sample(); !sample.stale { // Skip stale samples: they would make a chart show a stall and then a spike.
 			points = append(points, point{time.Unix(0, next*int64(r.interval)), sample})
 		}
 		next += step

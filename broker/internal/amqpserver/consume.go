@@ -23,8 +23,8 @@ const (
 	// maxConsumers bounds the consumers of one connection. Each consumer costs a few KiB on this
 	// broker and at its queue's leader.
 	maxConsumers = 1 << 16
-	// maxShownArguments limits the encoded size of the arguments of basic.consume. Up to this size, all
-	// arguments are kept. They are kept for display: the broker itself needs only x-priority later.
+	// maxShownArguments is the largest encoded size at which all arguments of basic.consume are kept.
+	// They are kept for display: the broker itself needs only x-priority later.
 	maxShownArguments = 1 << 10
 )
 
@@ -41,8 +41,8 @@ type consumer struct {
 	arguments    amqp.Table
 	identities   *identities // nil unless the client asked for them
 
-	// get is true for a basic.get. written is an optional callback that runs after get-ok is written to
-	// the socket.
+	// The field "get" is true for a basic.get. The field "written" is an optional callback that runs
+	// after get-ok is written to the socket.
 	get     bool
 	written func()
 

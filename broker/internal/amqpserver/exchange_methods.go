@@ -33,7 +33,7 @@ func (ch *channel) exchangeDeclare(ctx context.Context, m *amqp.ExchangeDeclare)
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	}
 	if topology.CheckExchangeLevel(c.server.metadata.FormatLevel(), wanted) != nil {
-		return topology.UnknownExchangeKind(m.Type) // A federation link then declares a fanout exchange.
+		return topology.UnknownExchangeKind(m.Type) // After this error, a federation link declares a fanout exchange instead.
 	}
 	malformed := topology.CheckNewExchange(wanted)
 	if malformed != nil && malformed.Connection {

@@ -6,10 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
-// Each goroutine counts the messages that it handles in a private tally. It adds the tally to the
-// shared counters (flushLocked) when it holds the outbox's mutex anyway. The reader does so when it
-// submits, and the writer when it takes the next batch. So counting needs no lock or atomic
-// operation per message.
+// Each goroutine counts the messages that it handles in a private tally. The goroutine adds the tally
+// to the shared counters (flushLocked) when it already holds the outbox's mutex for other work. The
+// reader does so when it submits, and the writer when it takes the next batch. So counting needs no
+// lock or atomic operation per message.
 // The shared counters are:
 //
 //	channel.counts          the counts of one channel

@@ -19,7 +19,7 @@ type recordingGroup struct {
 func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.taken, s) }
 
 // Every transaction asks for a confirm. A transaction with acks is retried until a leader accepts
-// it: if the transaction timed out, the acked messages would be delivered again.
+// it. It has no timeout, because after a timeout the acked messages would be delivered again.
 func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	g := &recordingGroup{}
 	c := &connection{server: newTestServer(nil, g)}

@@ -14,9 +14,9 @@ type entrySession struct {
 	session entry.SessionID
 }
 
-// Session returns queue.FirstSession of the log entry that holds a message. It ends the validity of
-// the last content, and has the same errors as Content. A broker without a copy of the group makes
-// one fetch for each entry.
+// Session returns queue.FirstSession of the log entry that holds a message. A call invalidates the
+// content that Reader.Content last returned. The errors are the same as for Reader.Content. A broker
+// without a copy of the group makes one fetch for each entry.
 func (r *Reader) Session(g entry.GroupID, ref entry.Ref) (entry.SessionID, error) {
 	if r.session.index != ref.Index || r.session.group != g {
 		head, err := r.readHead(g, ref)

@@ -16,8 +16,8 @@ type backlog struct {
 	queued bool
 }
 
-// merge moves the messages of later jobs into the next job, until that job has about lookupSize
-// messages, and returns the job. As a result, the log entries of these messages are read only once.
+// merge returns the next job. It first moves the messages of later jobs into that job, until the job
+// has about lookupSize messages. As a result, the log entries of these messages are read only once.
 // The emptied jobs finish together with the returned job.
 func (b *backlog) merge() *Job {
 	j := b.jobs[b.next]

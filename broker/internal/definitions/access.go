@@ -24,7 +24,7 @@ func (p *plan) planUsers(d *File) error {
 	err := each(d.Users, func(u User, at Position) string {
 		wanted := &u.User
 		existing := p.users[u.Name]
-		// The guest user's password may be replaced as long as it is the default password, or locked.
+		// The guest user's password may be replaced while it is still the default, or while guest is locked.
 		first := u.Name == p.options.New || u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked())
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:

@@ -14,7 +14,7 @@ func (c *Client) Receive(from string, m *Message) {
 		// The leader sent this message before it got the latest MsgHello, and will take back any
 		// deliveries in the message. Example: the answer to a MsgGet is in flight while the Client sends a
 		// new MsgHello and repeats the call, so the leader answers twice. If the Client accepted the first
-		// answer and ended the call, the delivery in the second answer would reach no client.
+		// answer and ended the call, the delivery in the second answer would reach no AMQP client.
 		//
 		// Results of submissions remain valid. Dropping them would delay their confirms until the session
 		// has resumed.

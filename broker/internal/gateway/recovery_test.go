@@ -84,7 +84,8 @@ func TestRecoveryWaitsBrieflyForSilentFormerLeader(t *testing.T) {
 	wait(SuspectTimeout-1, true)
 	wait(1, false)
 
-	// Other brokers get the usual timeout, and b2 is no longer a suspect in the next term.
+	// A broker that is not a suspect (b3) gets the usual timeout. In the term after that, b2 is no
+	// longer a suspect.
 	srv.Follow()
 	srv.Suspect("b2")
 	srv.Lead()
@@ -165,7 +166,7 @@ func TestRecoveryWaitsForResubmissions(t *testing.T) {
 	}
 }
 
-// Regression test: the Server did not tell a Client to resume when its session's backlog overflowed.
+// Regression test: when a session's backlog overflowed, the Server did not tell the Client to resume.
 // Unless the Client happened to send another message, the Server dismissed the session after 5 s.
 func TestBacklogOverflowTellsClientToResume(t *testing.T) {
 	l := newTestLoop(time.Now)
@@ -243,8 +244,8 @@ func TestRecoveryWaitsForUnreachedBroker(t *testing.T) {
 	wait(0, false)
 }
 
-// Regression test: if a broker was first reached just as recovery began, neither NeverReached nor
-// Living listed it.
+// Regression test: if the first contact with a broker came just as recovery began, neither
+// NeverReached nor Living listed that broker.
 func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 	met := false
 	of := func(when bool) []string {

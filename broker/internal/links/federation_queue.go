@@ -16,7 +16,7 @@ import (
 const linkPriority = -1
 
 // runQueue makes one attempt of a queue link. The link consumes only while the federated queue has
-// demand. In between it holds two idle connections, and waits for the queue's leader.
+// demand. Without demand, the link holds two idle connections, and waits for the queue's leader.
 func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 	from, to, err := l.dialBoth(ctx, a)
 	if err != nil {
@@ -47,7 +47,7 @@ func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
 	}
 }
 
-// ensureSourceQueue declares the source queue like the federated one, unless it exists.
+// ensureSourceQueue declares the source queue if it is missing, with the federated queue's settings.
 func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
 	if found, err := from.findQueue(l.source); found != nil || err != nil {
 		return err
@@ -61,7 +61,7 @@ func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
 	return err
 }
 
-// awaitDemand waits until the federated queue's demand is as wanted.
+// awaitDemand waits until the federated queue has demand, or, if wanted is false, until it has none.
 func (l *federationLink) awaitDemand(ctx context.Context, a *Attempt, wanted bool) error {
 	for {
 		if demand, err := a.Config.Watcher.AwaitDemand(ctx, l.id.Vhost, l.id.Name, !wanted); err != nil || demand == wanted {
@@ -87,7 +87,7 @@ func (l *federationLink) pumpWhileInDemand(ctx context.Context, a *Attempt, pump
 	satisfied := make(chan struct{})
 	go func() {
 		defer close(satisfied)
-		_ = l.awaitDemand(watching, a, false) // After an error the pump stops, and the next wait reports it.
+		_ = l.awaitDemand(watching, a, false) // After an error the pump stops, and the next wait reports the error.
 	}()
 	pump.Until = satisfied
 	err := pump.Run(ctx, a)

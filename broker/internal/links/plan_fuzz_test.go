@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Older releases stored values without checking them, and every broker plans the stored values. So a
-// panic in Plan would stop the whole cluster.
+// Older releases stored values without checking them, and every broker calls Plan on the stored
+// values. So a panic in Plan would stop the whole cluster.
 func FuzzPlanOfStoredValues(f *testing.F) {
 	for _, value := range []string{
 		`null`, `1`, `"x"`, `[]`, `{}`, `[null]`, `[{"upstream":1}]`, `[{"upstream":"p","uri":[]}]`, `{"uri":[null]}`, `{"uri":"amqp://%"}`, `{`,

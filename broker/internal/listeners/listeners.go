@@ -43,7 +43,7 @@ type Set struct {
 	config       Config
 	certificates *certificates.Source
 	bound        base.Table[Kind, net.Listener]
-	amqp         base.Table[Kind, *suspendable] // the sockets below the AMQP listeners in bound
+	amqp         base.Table[Kind, *suspendable] // the underlying sockets of the AMQP listeners in Set.bound
 	refusing     bool
 }
 

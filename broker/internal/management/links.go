@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// levelTime is how long a new link waits for the format level that records its owner. A new cluster
-	// reaches that level just after it has become ready. levelInterval is the polling interval.
+	// levelTime is how long a new link waits for the format level at which the topology can record
+	// owners of links. A new cluster reaches that level just after the cluster has become ready.
+	// levelInterval is the polling interval.
 	levelTime     = 2 * time.Second
 	levelInterval = 10 * time.Millisecond
 )

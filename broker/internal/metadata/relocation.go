@@ -20,8 +20,8 @@ import (
 // A queue is relocated to another group in five steps. The package "relocation" performs step 5.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
-//  2. Each broker waits until its clients' earlier publishes have reached the old group, and
-//     announces that. This step is called the flush.
+//  2. Each broker waits until its clients' earlier publishes have reached the old group, and then
+//     announces that they have arrived. This step is called the flush.
 //  3. The new group adopts the queue, with all its state except the messages.
 //  4. The topology records the new group. Publishers and consumers switch to it.
 //  5. The existing messages are carried to the new group.
@@ -29,8 +29,8 @@ import (
 // If the broker that relocates the queue fails, the topology's leader undoes step 1.
 
 const (
-	// holdTime is the timeout for steps 1 to 4, during which publishers wait. If the publishers have
-	// waited as long as releaseAfter, the topology's leader lets them continue.
+	// holdTime is the timeout for steps 1 to 4, during which publishers wait. Once their wait has
+	// reached the duration releaseAfter, the topology's leader lets them continue.
 	holdTime     = 2 * time.Second
 	releaseAfter = 5 * time.Second
 )
@@ -101,10 +101,10 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have those publishes, because a publish that is resent after the relocation is
-		// confirmed like the original, whatever quorum it asks for. A copy may be down for a long time,
-		// so the wait times out and starts again. Without the timeout, the wait would keep all later
-		// submissions in memory.
+		// Every copy must have those publishes. The reason: if one of them is resent after the relocation,
+		// the duplicate is confirmed like the original, whatever quorum it asks for. A copy may be down for
+		// a long time, so the wait times out and starts again. Without the timeout, the wait would keep all
+		// later submissions in memory.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -130,7 +130,7 @@ func differences(before, now *topology.State) (relocated []topology.RelocatedQue
 	return relocated
 }
 
-// releaseHeld lets the publishers of a queue continue once the queue has been held as long as
+// releaseHeld lets the publishers of a queue continue once the queue has been held for the duration
 // releaseAfter. The broker that was relocating the queue has presumably failed.
 func (r *replica) releaseHeld() {
 	relocating := r.mu.state.Relocating()

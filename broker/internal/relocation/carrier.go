@@ -24,8 +24,8 @@ const (
 	maxInFlight = 8 << 20
 	// shortPause and longPause are the bounds of a carrier's polling backoff.
 	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
-	// expelTime is how long the consumers of a queue with a single active consumer may take to attach
-	// to the new group. After that, the carrier detaches them from the former group.
+	// expelTime applies to a queue with a single active consumer. It is how long the queue's consumers
+	// may take to attach to the new group. After that, the carrier detaches them from the former group.
 	expelTime = 5 * time.Second
 	// deadLetterTime limits how long the carrier waits for the queue's earlier dead letters. The limit
 	// is needed because the queue's consumers get no messages meanwhile, and a dead-letter target may
@@ -48,7 +48,8 @@ type carrier struct {
 	bodies   Bodies
 	single   bool // the queue has a single active consumer
 	since    time.Time
-	// seen is the topology's applied index when the carrier started. The queue had been relocated by then.
+	// The field "seen" is the topology's applied index when the carrier started. The queue had been
+	// relocated by then.
 	seen              uint64
 	arrived, expelled bool
 	stopped           time.Time // when the carrier began to stop
@@ -163,8 +164,8 @@ func (c *carrier) depart(ctx context.Context) bool {
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
 	}
-	// Read the topology after the call to Count. If the queue had been relocated back before that call,
-	// this broker's topology shows it, because all brokers take part in a relocation.
+	// Read the topology after the call to Count. If the queue was moved back before that call, this
+	// broker's topology already shows the move, because all brokers take part in a relocation.
 	var now *topology.Queue
 	var level uint64
 	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })

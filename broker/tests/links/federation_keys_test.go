@@ -46,7 +46,8 @@ func TestTheUpstreamQueueHasTheUpstreamsLimits(t *testing.T) {
 	})
 }
 
-// The proxy changes the type's name, so the upstream refuses it as a RabbitMQ without the plugin does.
+// The proxy changes the name of the exchange type. So the upstream refuses the type, just as RabbitMQ
+// does without its federation plugin.
 func TestAnUpstreamWithoutTheExchangeTypeGetsAFanout(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
@@ -61,7 +62,8 @@ func TestAnUpstreamWithoutTheExchangeTypeGetsAFanout(t *testing.T) {
 	expectWords(t, deliveries, "fresh")
 }
 
-// unknownType relies on the link to write each method in one piece.
+// unknownType replaces the exchange type x-federation-upstream with an unknown type. This works only
+// if the link writes each AMQP method in one piece.
 type unknownType struct{ io.Reader }
 
 func (r unknownType) Read(p []byte) (int, error) {

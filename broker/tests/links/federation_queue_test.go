@@ -49,7 +49,7 @@ func TestAQueueLinkConsumesOnlyWhileAConsumerHasRoom(t *testing.T) {
 	bt.Must(t, held.Ack(false))
 	bt.ExpectRange(t, deliveries, 0, 20)
 
-	// A consumer with a negative priority is no demand.
+	// A consumer with a negative priority does not count as demand.
 	up.awaitConsumers(1)
 	down.work("reserve", -1)
 	bt.Must(t, down.Cancel("worker", false))

@@ -53,7 +53,7 @@ func listVhosts(ctx context.Context, x *ctl, args []string) error {
 	return x.list(ctx, "vhosts", columns)
 }
 
-// vhostMetadata returns the fields of a vhost that the options set.
+// vhostMetadata returns the fields of a vhost that are given as command-line options.
 func (x *ctl) vhostMetadata() object {
 	body := object{}
 	for _, option := range []string{"description", "tags"} {

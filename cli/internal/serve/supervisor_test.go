@@ -83,7 +83,7 @@ func serveWithoutMajority(t *testing.T) *clitest.Process {
 		"--name", "b1", "--cluster", fmt.Sprintf("b1=127.0.0.1:0,b2=%s,b3=%[1]s", l.Addr()))
 }
 
-// Regression test: the watchdog used to kill, every minute, a broker that waited for its cluster.
+// Regression test: while a broker waited for its cluster, the watchdog killed it every minute.
 func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	next := supervise(t)
 	p := serveWithoutMajority(t)

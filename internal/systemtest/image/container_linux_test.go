@@ -85,7 +85,7 @@ func (c *container) identity() []string {
 	return []string{"--setuid", uid, "--setgid", cmp.Or(gid, "0")}
 }
 
-// command returns a program of this machine that passes the container's variables on.
+// command prepares a program of this machine to run with the container's environment variables.
 func (c *container) command(ctx context.Context, words ...string) *exec.Cmd {
 	command := exec.CommandContext(ctx, words[0], words[1:]...)
 	command.Env = append([]string{"HOSTNAME=" + c.hostname}, c.Env...)
@@ -108,7 +108,7 @@ func (c *container) start(command []string) {
 	c.ended = ended
 	go func() {
 		defer close(ended)
-		_ = process.Wait() // wait reports the exit code.
+		_ = process.Wait() // container.exits checks the exit code.
 	}()
 	c.t.Cleanup(func() {
 		_ = process.Process.Kill() // It may have ended.

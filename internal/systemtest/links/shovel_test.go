@@ -9,7 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// Each broker runs the shovel once at the source and once at the destination.
+// In each direction, the shovel runs once on the source broker and once on the destination broker.
 func TestShovelsBetweenMirrorMQAndRabbitMQ(t *testing.T) {
 	bothWays(t, func(t *testing.T, from, to *site) {
 		from.declareQueue("in")
@@ -49,7 +49,8 @@ func TestAShovelWaitsForRabbitMQ(t *testing.T) {
 	expect(t, theirs.consume("out"), bodies...)
 }
 
-// RabbitMQ closes the channel at another user's user_id, and at an expiration that is not a number.
+// RabbitMQ closes the channel if a message has another user's user_id, or an expiration that is not a
+// number.
 func TestAShovelContinuesAfterRabbitMQRefusesAMessage(t *testing.T) {
 	t.Parallel()
 	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
@@ -66,7 +67,8 @@ func TestAShovelContinuesAfterRabbitMQRefusesAMessage(t *testing.T) {
 	}
 }
 
-// Messages go to RabbitMQ, from queue to queue there, and back. RabbitMQ's ends speak AMQP 1.0.
+// Messages go to RabbitMQ, from one queue to another there, and back. Each end of a shovel that
+// connects to RabbitMQ speaks AMQP 1.0.
 func TestShovelsWithAMQP10Ends(t *testing.T) {
 	t.Parallel()
 	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
