@@ -32,9 +32,9 @@ func afterName(item string) string {
 	return value
 }
 
-// splitAgainst splits the --against list into items and groups them by peer. The extra URLs and PIDs
-// of a running broker are grouped with that broker. The function refuses items that may be
-// fragments of a URL.
+// splitAgainst splits the --against list into items and groups them by peer (a broker to compare
+// with). The extra URLs and PIDs of a running broker are grouped with that broker. The function
+// refuses items that may be fragments of a URL.
 func splitAgainst(list string) ([][]string, error) {
 	var peers [][]string
 	running := false // whether the last peer is a running broker
@@ -97,7 +97,7 @@ func (t Target) check() error {
 		if _, err := procstat.Of(pid); errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("there is no process %d on this machine", pid)
 		} else if err != nil {
-			return fmt.Errorf("process %d: %v", pid, err) // not wrapped: an errno would look like a net.Error
+			return fmt.Errorf("process %d: %v", pid, err) // err is not wrapped, because a wrapped errno would match net.Error.
 		}
 	}
 	return nil

@@ -117,8 +117,8 @@ func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	})
 }
 
-// promotion waits until a broker knows which leader of group g came next after the given term. It
-// returns the record of that leader's promotion.
+// promotion waits until a broker knows of a leader of group g with a term later than the given one.
+// It returns the promotion record of the first such leader.
 func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (first elect.Promotion) {
 	c.T.Helper()
 	cluster := c.Brokers[name].Cluster()

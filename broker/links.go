@@ -16,8 +16,8 @@ func (b *Broker) startLinks() *links.Engine {
 	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves})
 }
 
-// stopLinks stops this broker's links while their local connections still work. In an orderly stop of
-// a cluster's broker, it also hands the links to the other brokers.
+// stopLinks stops this broker's links before their local connections stop working. If the broker is
+// in a cluster and the stop is orderly, stopLinks also hands the links to the other brokers.
 func (b *Broker) stopLinks(ctx context.Context) {
 	if b.links == nil {
 		return

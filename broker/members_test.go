@@ -118,8 +118,8 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-// The standalone broker was opened so that others can join it. Until they do, it has the only copy of
-// the data, so a damaged log can't be restored from another broker.
+// The test opens a standalone broker, which means that other brokers can then join it. Until they do,
+// it has the only copy of the data, so a damaged log can't be restored from another broker.
 func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 1, bt.Standalone)

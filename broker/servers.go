@@ -41,7 +41,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *
 		Source: source, Authenticator: source, Control: source, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
-	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Even without listeners, the server answers other brokers.
+	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus) {
 		server.StartOpen(l, metrics.RabbitMQHandler(source, BuildVersion))
 	}

@@ -93,7 +93,7 @@ type simDeath struct {
 	// published. The dead letter must arrive exactly once and in order only if the field is true.
 	promised   bool
 	rejections []simTurn
-	turns      []simTurn // the message's positions in the orders that its dead letter must respect
+	turns      []simTurn // the message's positions in the series of events whose order its dead letter must keep
 	at         time.Duration
 	letters    []queue.Death // the numbered dead letters that have arrived
 	arrived    int           // the event number of its dead letter; 0 before it arrives
@@ -105,9 +105,9 @@ type simTurn struct {
 	event int
 }
 
-// simRemovals names the order of all deaths other than rejections, across groups. While a queue is
-// being relocated, a dead letter must respect that order for up to simMovePatience after the
-// message's death.
+// simRemovals names the series of all deaths other than rejections, across groups. While a queue is
+// being relocated, a dead letter must keep the order of that series for up to simMovePatience after
+// the message's death.
 const (
 	simRemovals     = "the removals"
 	simMovePatience = 10 * time.Second
@@ -195,7 +195,8 @@ func (m *simModel) acked(d simDelivery) {
 }
 
 // The method "held" returns the model's message for a delivery. If the delivering group has dropped
-// the queue, the message has since gone to another channel, and the result is an empty placeholder.
+// the queue, the message has since gone to another channel. In that case the method returns an empty
+// placeholder.
 func (m *simModel) held(d simDelivery) *simMessage {
 	if q := m.queues[d.place()]; q != nil {
 		return q.messages[d.Message]

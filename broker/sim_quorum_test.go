@@ -16,7 +16,8 @@ type simConfirm struct {
 	by      *simProcess
 }
 
-// early reports whether the confirm's ack quorum can be met before the entry is committed.
+// The method "early" reports whether the confirm's ack quorum can be met before the entry is
+// committed.
 func (c *simConfirm) early(s *simulation) bool {
 	quorums := c.by.broker.metadata.AckQuorums()
 	return quorums.Disks(c.quorum) < quorums.Disks(replicate.QuorumMajority)
@@ -74,10 +75,10 @@ func (l *simLog) contains(content string) bool {
 	return false
 }
 
-// kept checks that every confirmed message was enqueued, unless the message's quorum allows the loss.
-// A message must never be lost while the broker that confirmed it keeps running, because that broker's
-// gateway still holds the message. With a quorum below the majority, a message may be lost only if
-// too few brokers took part in an election.
+// The method "kept" checks that every confirmed message was enqueued, unless the message's quorum
+// allows it to be lost. A message must never be lost while the broker that confirmed it keeps running,
+// because that broker's gateway still holds the message. With a quorum below the majority, a message
+// may be lost only if too few brokers took part in an election.
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {

@@ -13,15 +13,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// simShovels gives each broker a real engine. The shovels pass no messages. A shovel counts as running
-// while it has a connection.
+// simShovels gives each broker a real links.Engine. The shovels move no messages. A shovel counts as
+// running while it has a connection.
 type simShovels struct {
 	s       *simulation
 	running map[string]*simProcess // by the shovel's name
 	starts  int
 }
 
-// simShovel defines a shovel that waits for its first connection's handshake for longer than a run lasts.
+// simShovel defines a shovel whose connection timeout is longer than a simulation run. The shovel
+// therefore keeps waiting for the handshake of its first connection.
 const simShovel = `{"src-uri":"amqp://","src-queue":"q","dest-uri":"amqp://?connection_timeout=3600000"}`
 
 func (v *simShovels) startEngine(p *simProcess) *links.Engine {

@@ -2,9 +2,9 @@ package broker
 
 import "github.com/mirrormq/mirrormq/broker/internal/survivor"
 
-// Survivor is a stopped broker of a cluster that has permanently lost its majority. The method Lacks
-// compares the broker with another survivor. The method Begin turns the broker into a new cluster
-// with one member, and the method Close leaves the broker unchanged.
+// Survivor is a stopped broker whose cluster has permanently lost its majority. Survivor.Lacks
+// compares the broker with another survivor. Survivor.Begin turns the broker into a new cluster
+// with one member, and Survivor.Close leaves the broker unchanged.
 type Survivor = survivor.Survivor
 
 // SurvivingGroup describes a survivor's copy of a group.

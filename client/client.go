@@ -34,9 +34,10 @@ type Client struct {
 }
 
 // Dial takes a comma-separated list of AMQP URLs, connects to the first broker that accepts, and
-// returns when the connection is ready. It tries each broker once, until ctx ends. If all attempts
-// fail, the error holds a *ConnectError for each. If a broker refuses the login or the vhost, Dial
-// does not try the rest. After Dial succeeds, the client reconnects automatically until Close.
+// returns when the connection is ready. It tries each broker once, and stops early if ctx ends. If
+// all attempts fail, the error holds a *ConnectError for each. If a broker refuses the login or the
+// vhost, Dial does not try the rest. After Dial succeeds, the client reconnects automatically until
+// Close.
 //
 // Each URL includes the user and password for its broker. Write a comma inside a URL as %2C.
 func Dial(ctx context.Context, urls string, config Config) (*Client, error) {

@@ -80,7 +80,7 @@ func (l *Log) Checkpoint(id entry.GroupID, at entry.Position, write func(io.Writ
 // advanceFloor completes a checkpoint that continues the group's log instead of replacing it.
 func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	// Entries below the checkpoint must be durable first. Otherwise a power failure could
-	// lose them while the checkpoint hides the loss.
+	// lose them, and the checkpoint would hide the loss.
 	err := l.writer.do(&task{run: func() error { return nil }})
 	if err != nil {
 		return out.abandon(err)
@@ -129,10 +129,10 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 }
 
 // replacementFor decides whether a checkpoint at a position continues the group's log or replaces
-// it. It returns a list of replacements, each of which describes records that a checkpoint has
-// replaced. If this checkpoint replaces the log, its own replacement is the last element. The other
-// elements come from earlier checkpoints: each checkpoint repeats an earlier replacement as long as
-// the replaced records may still be on disk.
+// it. It also returns a list of replacements. Each describes the log records that one checkpoint has
+// made invalid. If this checkpoint replaces the log, its own replacement is the last element. The
+// other elements come from earlier checkpoints: each checkpoint repeats an earlier replacement as
+// long as the invalid records may still be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

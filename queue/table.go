@@ -11,7 +11,7 @@ import (
 //
 // In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
 // allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
-// few times the size of its remaining keys. A few old messages therefore use little memory.
+// few times the size of its remaining keys. If only a few old messages remain, the table is small.
 //
 // Ids are mostly added and removed in order. In that case put, get, next and deleteRange are O(1) per
 // key, because the table caches the positions of two interleaved scans (acks at the front, deliveries

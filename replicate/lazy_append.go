@@ -8,27 +8,27 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Lazy appends. A commit needs only a majority of the copies, so with three copies one mirror is not
-// needed. That mirror is called lazy. With Config.LazyAppends the leader delays small appends to lazy
-// mirrors and merges several into one. When publishes come one at a time, this saves a third of all
-// fsyncs and wake-ups. A confirmed entry is still on the disks of a majority, even while its append
-// to a lazy mirror is delayed.
+// Lazy appends. A commit needs only a majority of the copies, so with three copies it need not wait
+// for one of the mirrors. That mirror is called lazy. With Config.LazyAppends the leader delays small
+// appends to lazy mirrors and merges several into one. When publishes come one at a time, this saves
+// a third of all fsyncs and wake-ups. A confirmed entry is still on the disks of a majority, even
+// while its append to a lazy mirror is delayed.
 //
 // A delayed append is sent when the first of these happens:
 //  1. The node's owner calls SendDelayed, at most 5 ms after AppendsDelayed became true.
 //  2. The owner calls SendCommits for that mirror.
 //  3. The next tick occurs.
 //  4. The delayed entries exceed lazyBytes.
-//  5. The owner announces a quorum above the majority, with ExpectQuorum.
+//  5. The owner calls ExpectQuorum for a proposal that needs more copies than a majority.
 
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
 	lazyBytes = 32 << 10
-	// suspendTicks is how long lazy appends are off after ExpectQuorum. SendCommits turns them off for
-	// the same number of ticks, but only for one mirror, because that mirror's broker has consumers.
+	// suspendTicks is how long lazy appends are off after ExpectQuorum. It is also how long a single
+	// mirror cannot be lazy after a call of SendCommits, which shows that its broker has consumers.
 	suspendTicks = 20
-	// suspendSlowTicks is how long lazy appends are off after the mirrors that are not lazy failed to
-	// commit the delayed entries in time.
+	// suspendSlowTicks is how long lazy appends are off if the other (non-lazy) mirrors have failed
+	// to commit the delayed entries in time.
 	suspendSlowTicks = 2
 )
 

@@ -88,7 +88,7 @@ func parse(name string) (source, error) {
 	}, nil
 }
 
-// within reports whether the first directory is one of the other directories or lies below one.
+// within reports whether a directory (room) is in a list of directories (rooms), or lies below one.
 func within(room string, rooms ...string) bool {
 	for _, r := range rooms {
 		if room == r || strings.HasPrefix(room, r+"/") {

@@ -74,7 +74,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 	}
 	m := d.state.Members()
 	if b := m.Member(2); m.Version != 5 || m.Cluster != 7 || b.RaftID() != 13 || m.OwnerOf(12) != b || m.OwnerOf(15).Number != 4 {
-		t.Errorf("the final members are %+v, want version 5 of cluster 7, raft ids 12 and 13 at broker 2, and 15 at broker 4", m)
+		t.Errorf("the final members are %+v, want version 5 of cluster 7, where broker 2 has raft ids 12 and 13, and broker 4 has raft id 15", m)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// This file handles the moves that the cluster runs as links. Administrators may see and stop all
-// moves. Other users may see and stop the moves out of the queues that they may read.
+// This file handles moves of messages out of a queue, which the cluster runs as links. Administrators
+// may see and stop all moves. Other users may see and stop a move if they may read its source queue.
 
 // maxMatch limits the text that selects a move's messages, in bytes. The topology holds the text.
 const maxMatch = 4096
@@ -89,7 +89,7 @@ func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string
 	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	if _, err := s.config.Source.Moves(r.Context(), move.User, false); err != nil { // The leader may run an older release.
+	if _, err := s.config.Source.Moves(r.Context(), move.User, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
 		writeFailure(w, err)
 		return
 	}
@@ -131,7 +131,7 @@ func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch httpap
 	if err != nil {
 		return moved, http.StatusBadRequest, err
 	}
-	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed that name.
+	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed a real user to have that name.
 		r = s.withOperator(r)
 	} else {
 		r = s.withViewer(r, user)
@@ -143,6 +143,6 @@ func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch httpap
 		return moved, a.status, err
 	}
 	failure := struct{ Reason string }{http.StatusText(a.status)}
-	_ = json.Unmarshal(a.body.Bytes(), &failure) // Without a reason, the status has to do.
+	_ = json.Unmarshal(a.body.Bytes(), &failure) // If the body has no reason, the status text is used.
 	return moved, a.status, errors.New(failure.Reason)
 }

@@ -32,7 +32,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		return true
 	}
 	key := queueOrder(by.path)
-	if key == nil && attended { // The filter for queues that need attention uses samples, so sort by a sampled field instead.
+	if key == nil && attended { // The "attention" filter works on samples, so sort by a field that the samples have.
 		key = queueOrder([]string{"attention"})
 	}
 	if key == nil {

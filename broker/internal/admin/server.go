@@ -72,8 +72,8 @@ type Server struct {
 	done   sync.WaitGroup
 }
 
-// New makes a Server and attaches its Source to the metrics. It serves nothing
-// until Start, but its Handler can be used at once.
+// New makes a Server and attaches its Source to the metrics. The Server serves nothing until Start
+// is called, but its Handler can be used at once.
 func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets}}

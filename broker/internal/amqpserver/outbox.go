@@ -15,7 +15,8 @@ const (
 	// confirms and returned messages. Beyond this limit the broker stops reading from the client.
 	maxControlBytes = 4 << 20
 	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. Cancel-oks are queued among
-	// the deliveries, but a consumer's credit does not limit their number, so maxControlBytes must.
+	// the deliveries, but a consumer's credit does not limit their number. They therefore have to be
+	// limited by maxControlBytes.
 	cancelOkBytes = 256
 	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
 	idleControl    = 512
@@ -29,8 +30,8 @@ type outgoing struct {
 	deliveries []delivery
 	segments   []segment // the order in which control frames and deliveries are written
 	cancelOks  int       // number of cancel-oks in deliveries
-	// recheckStale is set when a group's leader has reported the owners of the deliveries that the
-	// writer holds back (see stale.go).
+	// The writer holds back some deliveries (see stale.go). recheckStale is set when a group's leader
+	// has reported who owns those deliveries.
 	recheckStale bool
 	// tally holds the writer's counts for this batch.
 	tally tally

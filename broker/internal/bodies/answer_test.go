@@ -58,7 +58,7 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 	}
 }
 
-// Regression test: the error wrapped nil, so it did not state a cause.
+// Regression test: the returned error used to wrap a nil error, so it did not state a cause.
 func TestABacklogWithoutItsSizeIsMalformed(t *testing.T) {
 	s := scriptedSource(func(m *gateway.Message) []*gateway.Message { return []*gateway.Message{gateway.NewPiece(m, 0, 0, nil)} })
 	if _, err := s.captureElsewhere(t.Context(), 1, 1, topology.Selection{}); !errors.Is(err, gateway.ErrMalformed) {

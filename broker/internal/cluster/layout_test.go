@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A leader identifies the channels and consumers of all brokers by id. Regression: the first
-// consumers of two brokers had the same id.
+// A leader tells channels and consumers apart by their ids, so the ids must be unique across brokers.
+// Regression: the first consumers of two brokers had the same id.
 func TestBrokersNeverGenerateTheSameID(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	by := make(map[uint64]string)

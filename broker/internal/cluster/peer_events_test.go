@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A broker in a virtual machine that was paused sees no time pass. It only finds that all peers have
-// disconnected.
+// While a virtual machine is paused, the broker in it sees no time pass. Afterwards the broker only
+// finds that all peers have disconnected.
 func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 	for name, c := range map[string]struct {
 		between time.Duration

@@ -2,15 +2,15 @@
 // queues: once, in order, and without blocking other work.
 //
 // A broker has one Worker. The leader of a queue group (package queuegroup) hands the worker a Job
-// when messages die: they are rejected, expire, are requeued too often, or exceed their queue's
-// length limit. The worker reads their bodies, routes them by the topology, and submits the dead
-// letters through this broker's gateways (package gateway).
+// when messages die. Messages die when they are rejected, expire, are requeued too often, or exceed
+// their queue's length limit. The worker reads their bodies, routes them by the topology, and submits
+// the dead letters through this broker's gateways (package gateway).
 //
 // # The life of a job
 //
-//  1. The group's leader writes to the log that the messages are dead, which gives each message a
-//     number. The messages stay in their queue. Worker.Take appends the job to that queue's backlog
-//     of jobs.
+//  1. The group's leader appends a log entry that marks the messages as dead, which gives each
+//     message a number. The messages stay in their queue. Worker.Take appends the job to that queue's
+//     backlog of jobs.
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
 //  3. The worker submits the dead letters to the groups of their target queues (publish.go).

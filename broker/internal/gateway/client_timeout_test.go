@@ -121,7 +121,7 @@ func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 	})
 	w.SetLeader("b2", 3)
 	if len(sent) != 1 || string(sent[0].SubmittedOps()) != "acks and publishes" || len(sent[0].Settlements) != 1 {
-		t.Fatalf("the leader got %v, want only the transaction with acks, and its settlement", sent)
+		t.Fatalf("the leader got %v, want only the transaction that has acks, with one settlement", sent)
 	}
 	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
 	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: sent[0].SubmittedSeq(), Index: 9}}})

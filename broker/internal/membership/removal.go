@@ -51,15 +51,16 @@ func (m *Member) askOthers(request []byte) []byte {
 		}
 	}
 	config := m.Link.Config()
-	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // This broker's own address is in use.
+	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // Listen elsewhere, because this broker already uses its configured address.
 	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
 	defer cancel()
 	reply, _ := backbone.Ask(ctx, config, others, request) // After an error, WatchRemoval asks again.
 	return reply
 }
 
-// hasRemoved answers whether the broker with the given raft id was removed and no longer votes in
-// the topology's group. It returns errNotForThisBroker if the id is unknown or belongs to a member.
+// hasRemoved builds the answer to the question whether the broker with the given raft id was removed
+// and no longer votes in the topology's group. It returns errNotForThisBroker if the id is unknown or
+// belongs to a current member.
 func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, err error) {
 	members := m.Metadata.Members()
 	if members == nil || members.OwnerOf(id) == nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // If a delivery includes its body, the consumer's broker does not read the body from its own copy of
-// the group. The leader therefore need not notify that copy of the commit at once.
+// the group. The leader therefore need not tell that copy at once that the entry is committed.
 func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -51,7 +51,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 				t.Errorf("the delivery carried %d bytes of body; body included = %v, want %v", len(body), along, c.along)
 			}
 			if mirrors.told != c.tells {
-				t.Errorf("the copy was notified of the commit: %v, want %v", mirrors.told, c.tells)
+				t.Errorf("the leader told the copy about the commit: %v, want %v", mirrors.told, c.tells)
 			}
 		})
 	}

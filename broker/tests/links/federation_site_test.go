@@ -56,7 +56,8 @@ func (s *site) change(method, path, body string) {
 	bt.Request(s.T, s.broker, bt.Guest, method, strings.Replace(path, "VHOST", s.vhost, 1), body, http.StatusCreated, http.StatusNoContent)
 }
 
-// putUpstream stores an upstream. keys holds further keys, each after a comma.
+// putUpstream stores an upstream. The argument keys holds further JSON fields of its definition, each
+// preceded by a comma.
 func (s *site) putUpstream(name, uri, keys string) {
 	s.T.Helper()
 	s.change("PUT", "parameters/federation-upstream/VHOST/"+name, fmt.Sprintf(`{"value":{"uri":%q,"reconnect-delay":1%s}}`, uri, keys))
@@ -80,7 +81,8 @@ func (s *site) links() []httpapi.Link {
 	return bt.Get[[]httpapi.Link](s.T, s.broker, "links/"+s.vhost)
 }
 
-// awaitLink waits until the site's only link has a state, and a reason that contains the given text.
+// awaitLink waits until the site's only link is in the given state, and its reason contains the given
+// text.
 func (s *site) awaitLink(state, reason string) httpapi.Link {
 	s.T.Helper()
 	var list []httpapi.Link

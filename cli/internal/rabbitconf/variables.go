@@ -22,7 +22,7 @@ const (
 	nodePort = "amqp.port"
 )
 
-// variableKeys maps the variables that override a setting to its key.
+// variableKeys maps each variable that overrides a setting to that setting's key.
 var variableKeys = map[string]string{
 	"DEFAULT_USER": "default_user", "DEFAULT_PASS": "default_pass", "DEFAULT_VHOST": "default_vhost",
 	"NODE_IP_ADDRESS": nodeHost, "NODE_PORT": nodePort, "DIST_PORT": distributionPort, "ERLANG_COOKIE": cookie,
@@ -41,7 +41,7 @@ func hasEffect(name string) bool {
 }
 
 var (
-	// deprecated matches the variables with which RabbitMQ's image refuses to start.
+	// deprecated matches the variables that make RabbitMQ's image refuse to start.
 	deprecated = regexp.MustCompile(`^(DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK|(MANAGEMENT_)?SSL_(CACERTFILE|CERTFILE|DEPTH|FAIL_IF_NO_PEER_CERT|KEYFILE|VERIFY))$`)
 	// notSettings matches variables that images and Kubernetes' services set, or that only commands read.
 	notSettings = regexp.MustCompile(`^(VERSION|HOME|DATA_DIR|PGP_KEY_ID|PID_FILE|CTL_.*|(.*_)?SERVICE_(HOST|PORT).*|(.*_)?PORT_\d+_TCP.*)$`)
@@ -99,7 +99,7 @@ func (in *installation) addVariables(data string) {
 			in.drop(s.Key) // The setting goes last, so that it overrides a part of an earlier address.
 			in.put(s)
 		case name == "MNESIA_BASE", name == "MNESIA_DIR":
-			// In the image, rabbitmq-server links the data directory to that place.
+			// In the image, rabbitmq-server links the data directory to the path in this variable.
 			if !isWithin(data, cmp.Or(in.variable("MNESIA_DIR").Value, s.Value)) {
 				in.left = append(in.left, Left{s, "the broker keeps its data elsewhere: set --data to a directory in that place", Notable})
 			}
@@ -111,7 +111,7 @@ func (in *installation) addVariables(data string) {
 	}
 }
 
-// isWithin reports whether path is dir or lies below it. It follows the links of a path that exists.
+// isWithin reports whether path is dir or lies below it. If a path exists, its symlinks are followed.
 func isWithin(path, dir string) bool {
 	resolve := func(path string) string {
 		if target, err := filepath.EvalSymlinks(path); err == nil {

@@ -24,7 +24,7 @@ var queueCommands = []command{
 }
 
 // These are the available columns of each list. MirrorMQ has no Erlang pids, so a queue's "pid" is
-// the name of its leader. A column without a counterpart is empty.
+// the name of its leader. A RabbitMQ column that has no counterpart in MirrorMQ is empty.
 var (
 	queueColumns = parseColumns(`name durable auto_delete exclusive arguments policy operator_policy effective_policy_definition pid=node node
 		messages messages_ready messages_unacknowledged message_bytes message_bytes_ready message_bytes_unacknowledged

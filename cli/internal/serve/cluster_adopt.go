@@ -35,7 +35,7 @@ func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started f
 		for isRunning(p) {
 			select {
 			case <-poll.C:
-			case <-kill: // Don't poll further: a killed process seems to run until its parent has reaped it.
+			case <-kill: // Stop polling, because a killed process still looks alive until its parent reaps it.
 				return p.Kill()
 			}
 		}

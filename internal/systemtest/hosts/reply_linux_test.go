@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// A reply queue exists only on the broker that its owner is connected to. So no other broker can take
-// the queue over when the link between that broker and the responder's broker is cut.
+// A reply queue exists only on the broker that its owner is connected to. So when the link between the
+// owner's broker and the responder's broker is cut, no other broker can take the queue over.
 func TestRepliesArriveAlthoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b := start(t, 3)
 	b.must(base.Sleep(t.Context(), meets))
