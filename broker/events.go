@@ -98,7 +98,8 @@ func (b *Broker) watchLog() {
 // readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
 // brokers have the missing data, and this broker must neither serve nor lead without that data.
 // The exception is a broker that has the only copy of a group, because the broker is standalone or
-// the other brokers are still joining. It keeps running and serves the messages that it can read.
+// the other brokers are still joining. Such a broker keeps running and serves the messages that it
+// can read.
 func (b *Broker) readFailed(err error) {
 	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.life.Fail(err)

@@ -110,8 +110,8 @@ func (l *moveLoad) problem(format string, args ...any) {
 	}
 }
 
-// ways says how each publisher routes its messages to the queue: by the queue's name, by headers,
-// or by an additional routing key.
+// The map "ways" says how each publisher routes its messages to the queue: by the queue's name, by
+// headers, or by an additional routing key.
 var ways = map[string]struct {
 	exchange, key string
 	headers       amqp091.Table

@@ -60,7 +60,7 @@ func (g *simModelGroup) passes(now int64) {
 			g.s.fatalf("group %d: the group's time jumped ahead by %v, which no wall clock explains", g.id, time.Duration(ahead-c.ahead))
 		}
 		c.ahead = ahead
-		c.asked-- // Each other broker that read its wall clock may lead later and cause another jump.
+		c.asked-- // Use up only one reading: other brokers that read their clocks may lead later and cause more jumps.
 	default:
 		c.ahead = max(c.ahead, ahead)
 	}

@@ -41,8 +41,8 @@ type simPlan struct {
 	noAck, gets, reopen, purges int
 	returns                     int
 	producers                   int
-	// rejects holds the odds that a client rejects a message. Unless they are 0, the first queue
-	// dead-letters to the last queue. The duration below is the first queue's message TTL; 0 for none.
+	// rejects holds the odds that a client rejects a message. If these odds are not 0, the first queue
+	// dead-letters to the last queue. The field ttl is the first queue's message TTL; 0 for none.
 	rejects int
 	ttl     time.Duration
 	length  int // the first queue's length limit; 0 for none

@@ -22,7 +22,7 @@ const simShovelCount = 7
 const simSeedsPerShovelRun = 50
 
 // withShovels plays a run without clients. The callback gets a cluster in which all shovels run.
-// Afterwards all faults end, and each shovel must run exactly once.
+// Afterwards all faults end, and each shovel must be running on exactly one broker.
 func withShovels(t *testing.T, seed uint64, brokers int, play func(*simulation)) {
 	plan := simPlan{name: "shovels", brokers: brokers, founders: brokers, copies: 3, groups: 1, slow: 2 * time.Millisecond, checkpoint: 2 << 10, keep: 1, usual: "majority"}
 	inBubble(t, seed, plan, func(s *simulation) {
@@ -60,8 +60,8 @@ func (s *simulation) awaitShovels(limit time.Duration, on []*simBroker) {
 	s.until(limit, "each shovel runs once", func() string { return s.shovels.spreadOver(on) })
 }
 
-// topologyLeader returns the topology's leader if leads is set, and another broker if not. It also
-// returns the rest of the brokers.
+// topologyLeader returns the topology's leader if the argument "leads" is true, and another broker
+// otherwise. It also returns the rest of the brokers.
 func (s *simulation) topologyLeader(leads bool) (*simBroker, []*simBroker) {
 	leader, _ := s.brokers[0].process.broker.gateways.Get(entry.Topology).Known()
 	i := slices.IndexFunc(s.brokers, func(b *simBroker) bool { return (b.name == leader) == leads })
@@ -92,7 +92,7 @@ func TestSimulatedShovelsLeaveALostBrokerInTime(t *testing.T) {
 					s.fatalf("a shovel started within 15 s of the loss of %s, want none", lost.name)
 				}
 				if s.awaitShovels(5*time.Second, others); s.shovels.starts != starts+own {
-					s.fatalf("%d shovels started, want only the %d of %s", s.shovels.starts-starts, own, lost.name)
+					s.fatalf("%d shovels started, want only the %d shovels that ran on %s", s.shovels.starts-starts, own, lost.name)
 				}
 			})
 		})
@@ -105,7 +105,7 @@ func TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce(t *testing.T) {
 		b.process.changeMembers(func(m *topology.Members) (*topology.Members, error) { return cluster.Drain(m, b.name, false) })
 		s.awaitShovels(2*time.Second, others)
 		b.process.changeMembers(func(m *topology.Members) (*topology.Members, error) { return cluster.Undrain(m, b.name) })
-		s.awaitShovels(25*time.Second, s.brokers) // The topology may get a new leader, which waits anew.
+		s.awaitShovels(25*time.Second, s.brokers) // A new topology leader would restart the wait before shovels move.
 		b, others = s.topologyLeader(true)
 		b.process.stop()
 		s.until(2*time.Second, "the other brokers run all shovels", func() string {
@@ -117,7 +117,8 @@ func TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce(t *testing.T) {
 	})
 }
 
-// The faults last about as long as the lease and the leader's wait, since mistakes show at those limits.
+// The faults last about as long as a broker's lease on its links, or as long as the leader waits
+// before it reassigns those links. Bugs are most likely to show near these two limits.
 func TestSimulatedShovelsNeverRunTwice(t *testing.T) {
 	first, seeds := *simFirst, max(1, *simSeeds/simSeedsPerShovelRun)
 	if *simSeed != 0 {

@@ -131,8 +131,8 @@ func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
 const (
 	// recentBytes is the size of a group's cache of recent entries. The cache is large enough that the
 	// broker never reads the disk for consumers that keep up. If Config.MemoryLimit/recentShare is
-	// smaller, the cache has that size instead. All groups together use at most recentGroups times
-	// the size of one cache.
+	// smaller, the cache has that size instead. The caches of all groups together use at most the
+	// size of one cache multiplied by recentGroups.
 	recentBytes  = 20 << 20
 	recentShare  = 16
 	recentGroups = 3

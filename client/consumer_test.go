@@ -180,8 +180,8 @@ func TestStoppingConsumerWaitsForHandlers(t *testing.T) {
 }
 
 // A blocked handler occupies one of the consumer's goroutines. When the consumer stops, it waits
-// for ConsumerConfig.Drain and then cancels the handler's context. A handler that ignores its
-// context is abandoned, and its message is requeued.
+// until the time ConsumerConfig.Drain has passed, and then cancels the handler's context. A handler
+// that ignores its context is abandoned, and its message is requeued.
 func TestConsumeAbandonsHandlerThatIgnoresCancellation(t *testing.T) {
 	parallel(t)
 	c := setup(t)

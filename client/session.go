@@ -52,7 +52,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // Calling this function value stops ctx from interrupting the socket.
+	release := func() bool { return true } // After release() is called, ctx no longer interrupts the socket.
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {

@@ -33,11 +33,11 @@ func TestBeatsOfQuiescentGroups(t *testing.T) {
 	}
 	datagram, _ := pass() // Group 7 is quiescent, and the loop of group 9 hangs.
 	if got := beatsOf(t, datagram); !IsBeats(datagram) || !reflect.DeepEqual(got, []Beat{quiet}) || b.Quiescent() {
-		t.Errorf("the beats are %+v, want only group 7's, and a Beater that is not quiescent", got)
+		t.Errorf("the beats are %+v; want only the beat of group 7, and want Beater.Quiescent to be false", got)
 	}
 	b.Quiesce(now, 7, false)
 	if _, any := pass(); any {
-		t.Error("Make returned beats, want none for a loop that hangs after waking")
+		t.Error("Make returned beats, want none: group 7 is no longer quiescent, and its loop hangs")
 	}
 }
 

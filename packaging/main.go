@@ -1,9 +1,10 @@
 // Command packaging builds the release files: archives, deb and rpm packages, two container images,
 // software bills of materials, and checksums. `make packages` calls it.
 //
-// It needs Go, and no container engine. The image that replaces RabbitMQ's also needs apt, which
-// downloads its shell and tools. The build is reproducible, given the same versions of those tools:
-// all files get the timestamp in SOURCE_DATE_EPOCH, which the Makefile takes from the commit.
+// It needs Go, and no container engine. Building the replacement for RabbitMQ's image also needs apt,
+// which downloads the shell and tools for that image. The build is reproducible, given the same
+// versions of those tools: all files get the timestamp in SOURCE_DATE_EPOCH, which the Makefile
+// takes from the commit.
 //
 // The command is a separate module, so that users of the SDK don't inherit the command's dependencies.
 package main

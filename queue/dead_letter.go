@@ -64,9 +64,9 @@ func (s *letterStream) add(r sequenceRun) {
 }
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
-// target queue accepts the dead letter once, however often it is retried. settled is the sequence
-// number up to which all dead messages have left the source queue. Brokers understand the op from
-// format level 2 on.
+// target queue accepts the dead letter once, however often it is retried. The argument "settled" is
+// the sequence number up to which all dead messages have left the source queue. Brokers understand
+// the op from format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
@@ -112,7 +112,8 @@ func (m *Machine) receive(q *queueState, op *Op) bool {
 	return true
 }
 
-// sweepStreams forgets old streams once per streamSweep. before is the previous batch's time.
+// sweepStreams forgets old streams once per streamSweep. The argument "before" is the time of the
+// previous batch.
 func (m *Machine) sweepStreams(before int64) {
 	if m.streamRuns > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
 		m.forgetStreams(m.now - int64(streamMemory))

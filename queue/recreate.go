@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// The ids of a recreated queue start at generation << generationShift, with a generation from 1 to
-// generations. The bits below the generation count the messages.
+// The message ids of a recreated queue start at generation << generationShift. The generation is
+// between 1 and the constant "generations". The bits below the generation count the messages.
 const (
 	generationShift = 43
 	generations     = 1<<(rankShift-1-generationShift) - 1
@@ -17,8 +17,9 @@ const (
 
 // AppendRecreate appends an op that creates an empty queue under the id of a deleted queue. The op
 // does nothing if the queue exists. The new queue must not repeat the old queue's message ids, because
-// moves and links detect duplicates by those ids. The op Create always starts at 1, so this op is an
-// Adopt that expects no messages. The time chooses the generation, in case the queue is recreated twice.
+// moves and links detect duplicates by those ids. A Create op always starts the ids at 1, so this op
+// is instead an Adopt op that expects no messages. The generation is derived from the current time,
+// because the same queue may be recreated again later and then needs new ids again.
 func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
 	q := &queueState{settings: s}
 	q.addLowerLevels()

@@ -80,12 +80,12 @@ func (m *member) complete() {
 	}
 }
 
-// checkpoint raises the floor to an applied entry.
+// checkpoint takes a checkpoint at an applied entry, which raises the log's floor to that entry.
 func (m *member) checkpoint(index uint64) {
 	m.log.checkpoint(positionOf(m.applied[index-1]), m.applied, m.node.Members())
 }
 
-// install installs a received checkpoint, as an owner would.
+// install installs a received checkpoint, as the code that owns a real Node would.
 func (m *member) install(c checkpoint) (adopted bool, err error) {
 	if needed, err := m.node.Offer(c.at); err != nil || !needed {
 		return false, err

@@ -22,7 +22,7 @@ func TestTestsNamedInDocsExist(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found %d pages in docs (%v), want at least one", len(pages), err)
 	}
-	// The regexp skips names that end in a digit, because the docs use those as patterns for go test -run.
+	// The regexp skips names that end in a digit: in the docs, such a name is a go test -run pattern.
 	named := regexp.MustCompile("`(Test[A-Z][A-Za-z0-9]*[A-Za-z])`")
 	found := 0
 	for _, page := range pages {
@@ -41,7 +41,7 @@ func TestTestsNamedInDocsExist(t *testing.T) {
 	}
 }
 
-// A merge of two branches can leave two wordings of the same entry.
+// When two branches are merged, the changelog can end up with the same entry in two wordings.
 func TestTheChangelogSaysNothingTwice(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	if err != nil {

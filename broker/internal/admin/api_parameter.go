@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// These parameter components get special handling. So do those of links. Other parameters are only
-// stored.
+// These parameter components get special handling, as do the components that define links.
+// Parameters of any other component are only stored.
 const (
 	policyComponent  = "policy" // can't be set as a parameter
 	operatorPolicies = "operator_policy"
@@ -57,8 +57,9 @@ func parameterView(r *http.Request) func(*topology.Parameter) httpapi.Parameter 
 	}
 }
 
-// allParameters returns the parameters of all vhosts. As in RabbitMQ, they include limits and
-// operator policies. They omit moves, so that an import of definitions does not repeat a move.
+// allParameters returns the parameters of all vhosts. As in RabbitMQ, the list includes limits and
+// operator policies. It omits the parameters that describe moves of messages, so that an import of
+// definitions does not repeat a move.
 func (s *Server) allParameters() []topology.Parameter {
 	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
 		return p.Vhost != "" && p.Component != "" && p.Component != topology.MoveComponent
@@ -175,7 +176,7 @@ func parameterProblem(p *topology.Parameter) string {
 }
 
 // upstreamProblem returns why the uri of a federation upstream is invalid, or "". No release has
-// stored such an upstream, so an import may refuse it.
+// stored an upstream with an invalid uri, so an import may refuse such an upstream.
 func upstreamProblem(p *topology.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {

@@ -119,7 +119,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	} else if !decode(w, r, &given) {
 		return
 	}
-	u, there := s.config.Source.User(given.Username) // Read the user first, so that a concurrent password change ends the session.
+	u, there := s.config.Source.User(given.Username) // Read the user before authenticating: if the password changes meanwhile, the session is signed with the old hash and is invalid.
 	epoch := s.config.Authenticator.SessionEpoch(given.Username)
 	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
 		s.refuseLogin(w, r, given.Username, err)
@@ -145,9 +145,9 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	s.whoami(w, r, nil)
 }
 
-// signOut ends all of the user's sessions, because copies of a cookie are indistinguishable. Ending
-// the sessions needs a majority of the brokers, but the browser's cookie is deleted even without a
-// majority.
+// signOut ends all of the user's sessions, because the broker can't tell a cookie from a copy of it.
+// Ending the sessions needs a majority of the brokers, but the browser's cookie is deleted even
+// without a majority.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()

@@ -70,8 +70,8 @@ func jsonFloat(f float64) any {
 
 func printable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// The types flag and number are for request fields. They also accept JSON strings, since tools send
-// "true" and "5".
+// The types "flag" and "number" are for request fields. They also accept JSON strings, since tools
+// send "true" and "5".
 type (
 	flag   bool
 	number int

@@ -21,7 +21,8 @@ const alarmInterval = 250 * time.Millisecond
 
 // The interval between checks grows to idleInterval while two conditions hold. First, memory use and
 // free disk space change by less than idleChange between checks. Second, each of them is more than
-// idleHeadroom away from its limit. A broker can't use up idleHeadroom in one second.
+// idleHeadroom away from its limit. The longer interval is safe, because a broker can't use up
+// idleHeadroom in one second.
 const (
 	idleInterval = time.Second
 	idleChange   = 1 << 20
@@ -49,7 +50,7 @@ type Monitor struct {
 	memory, disk               atomic.Bool
 	usedMemory, freeDisk       atomic.Int64
 	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
-	checks                     chan chan struct{} // Watch closes each element after a check
+	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
 	// Only the goroutine that runs Watch uses the fields below.
 	freedAt time.Time
 	garbage garbageCheck

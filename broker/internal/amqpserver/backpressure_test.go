@@ -15,8 +15,8 @@ func newSender(shared *sharedWindow) *sender {
 	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
 }
 
-// submit waits for room in the window. The method try does not wait, and the method complete ends
-// a submission.
+// submit waits for room in the window. The method "try" does not wait, and the method "complete"
+// ends a submission.
 func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
 func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
 

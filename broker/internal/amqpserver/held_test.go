@@ -118,8 +118,8 @@ func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 	}
 }
 
-// partOf returns the frames of an unfinished publish. part is the number of body bytes
-// that the frames include.
+// partOf returns the frames of an unfinished publish. The argument "part" is the number of body
+// bytes that the frames include.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))
 }
@@ -152,7 +152,7 @@ func TestLargeMessageWithReservationIsAccepted(t *testing.T) {
 		if len(g.ops) != 1 {
 			t.Error("the large message has not arrived")
 		}
-		if n := running(s); n < 8 || n > 11 { // 100,000 bytes are left, and each client holds just over 10,000.
+		if n := running(s); n < 8 || n > 11 { // The large message leaves 100,000 bytes for the other clients, which each hold just over 10,000.
 			t.Errorf("%d connections are running, want 8 to 11", n)
 		}
 		expectNothingHeld(t, s, append(clients, honest)...)

@@ -157,8 +157,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 			p.conflict("user %q has a different password or different tags", u.Name)
 		}
 	}
-	// First create the users that can manage users. The restore may take that right from guest,
-	// which is refused while guest is the only user that has the right.
+	// First create the users that can manage users. The restore may take away guest's right to manage
+	// users, and that change is refused while no other user has the right.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
 	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
 	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {

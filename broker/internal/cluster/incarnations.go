@@ -75,7 +75,7 @@ func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 	case known == 0:
 		c.Spawn(c.peers.save)
 	case known != incarnation && !IsReplacement(known) && !IsReplacement(incarnation):
-		c.Logger.Error("two brokers disagree on a third broker's incarnation: one of them first met it after it lost its data",
+		c.Logger.Error("two brokers disagree on a third broker's incarnation: one of the two first met the third broker after that broker had lost its data",
 			"broker", name, "incarnation known here", known, "reported incarnation", incarnation, "reported by", from)
 	}
 }

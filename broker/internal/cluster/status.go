@@ -12,8 +12,8 @@ import (
 const (
 	// statusInterval is how often a broker announces its status again.
 	statusInterval = 5 * time.Second
-	// alarmInterval replaces statusInterval during an alarm and for alarmMemory afterwards, so that
-	// one lost message can't keep publishers blocked.
+	// alarmInterval replaces statusInterval during an alarm, and until the duration alarmMemory has
+	// passed after the alarm, so that one lost announcement can't keep publishers blocked.
 	alarmInterval = time.Second
 	alarmMemory   = 30 * time.Second
 	// announceDelay is how long a broker waits before it announces a change in its connection and
@@ -35,7 +35,8 @@ type statuses struct {
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
 	soon atomic.Bool // an announcement is scheduled
-	// blocking is held during calls of OnAlarm. blocked is the reason that was passed in the last call.
+	// The mutex "blocking" is held during calls of OnAlarm. The field "blocked" holds the reason that
+	// was passed in the last call.
 	blocking sync.Mutex
 	blocked  string
 }

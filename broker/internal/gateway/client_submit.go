@@ -175,7 +175,7 @@ func (c *Client) submission(term, seq uint64) *Submission {
 func (c *Client) withdraw(s *Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// s.seq is unset if the Client was stopped.
+	// If the Client was already stopped when Submit was called, s never got a sequence number.
 	if at := s.seq - c.mu.firstSeq; s.seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
 		c.mu.unconfirmed[at] = nil
 		c.trimUnconfirmed()
@@ -183,7 +183,8 @@ func (c *Client) withdraw(s *Submission) {
 	}
 }
 
-// unsend drops messages that wait for room on the link. REQUIRES: mu held.
+// unsend drops those of the messages waiting for room on the link for which the callback returns
+// true. REQUIRES: mu held.
 func (c *Client) unsend(drop func(*Message) bool) {
 	c.mu.waiting = slices.DeleteFunc(c.mu.waiting, drop)
 }

@@ -19,15 +19,15 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 // NewHelloReply accepts a greeting.
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
-// NewResumed ends the Client's report of its state. paused is true if the Client's broker was
-// paused. The report claims unacked messages. The leader answers with a MsgReassigned for each claim
-// that it refuses, and then with a MsgResumed.
+// NewResumed marks the end of the Client's report of its state. The argument "paused" is true if the
+// Client's broker was paused. In the report, the Client claims the unacked messages that it holds.
+// The leader answers with a MsgReassigned for each claim that it refuses, and then with a MsgResumed.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }
 
-// greeting returns the greeting's number from a MsgHello or MsgResumed. paused returns the flag of a
-// MsgResumed.
+// greeting returns the greeting's number from a MsgHello or MsgResumed. The method "paused" returns
+// the flag of a MsgResumed.
 func (m *Message) greeting() uint64 { return m.seq }
 func (m *Message) paused() bool     { return m.n != 0 }
 

@@ -61,7 +61,7 @@ func (e *End) explainHandshake(err error) error {
 	case errors.As(err, &refusal) && refusal.Server:
 		return fmt.Errorf("the broker refused the login: %s", refusal.Reason)
 	case refusal != nil && strings.Contains(refusal.Reason, "tls: "):
-		return fmt.Errorf("TLS handshake: %s", refusal.Reason) // TLS 1.3 refuses a client's certificate late.
+		return fmt.Errorf("TLS handshake: %s", refusal.Reason) // In TLS 1.3, a client learns only after its handshake that its certificate was refused.
 	}
 	return errors.New("the server closed the connection, or does not speak AMQP 0-9-1: check the port, and amqp:// or amqps://")
 }
@@ -71,7 +71,7 @@ type watchedChannel struct {
 	*amqp.Channel
 	end    *End
 	closed chan struct{}
-	reason *amqp.Error // set before closed is closed
+	reason *amqp.Error // set before the Go channel watchedChannel.closed is closed
 }
 
 func (e *End) openChannel() (*watchedChannel, error) {

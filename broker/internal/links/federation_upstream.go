@@ -12,10 +12,11 @@ import (
 // maxMilliseconds is ten years, the longest time that a queue's arguments may name.
 const maxMilliseconds = 315_360_000_000
 
-// upstream holds the settings of a federation upstream, after a set has overridden some of them.
+// upstream holds the settings of a federation upstream, including any overrides from an upstream set.
 type upstream struct {
 	name, owner string
-	// set names the set whose owner the link has, or is empty.
+	// upstream.set is the name of the upstream set if the link takes its owner from that set, and is
+	// empty otherwise.
 	set string
 	// problem says why the value is invalid. Older releases and imports store invalid values too.
 	problem string
@@ -94,7 +95,8 @@ func (u *upstream) parseShared(k *keyReader) {
 		u.consumerTag = "federation-link-" + u.name
 	}
 	u.prefetch = int(whole("prefetch-count", maxPrefetch, 1000))
-	// Unlike a shovel, a federation link always reconnects. Some client libraries send 0 by default.
+	// Unlike a shovel, a federation link reconnects even if reconnect-delay is 0. Some client
+	// libraries send 0 by default.
 	u.reconnectDelay = max(time.Duration(whole("reconnect-delay", math.MaxInt32, 5)), 1) * time.Second
 	u.ackMode = ackModes[k.choice("ack-mode", "on-confirm", "on-publish", "no-ack")]
 	u.trustUserID = k.flag("trust-user-id")

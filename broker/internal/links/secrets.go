@@ -23,7 +23,8 @@ func IsComponent(component string) bool {
 }
 
 // HideSecrets returns a parameter's value with *** in place of the credentials of all URIs. Unlike
-// RedactURI it leaves a mark, by which CheckNotHidden recognizes a value that a tool puts back.
+// RedactURI, it leaves this *** as a mark. If a tool later writes the value back, CheckNotHidden
+// recognizes the mark.
 func HideSecrets(p topology.Parameter) string {
 	changed := false
 	value := mapURIs(p, func(uri string) string {
@@ -39,7 +40,8 @@ func HideSecrets(p topology.Parameter) string {
 }
 
 // CheckNotHidden returns a problem if a URI of the parameter came from HideSecrets, and "" otherwise.
-// Restoring the stored secret instead would let a user send that secret to a host of the user's choice.
+// The broker does not replace *** with the stored secret, because a user could then send that secret
+// to a host of the user's choice.
 func CheckNotHidden(p topology.Parameter) (problem string) {
 	mapURIs(p, func(uri string) string {
 		if strings.Contains(uri, "://"+hidden+"@") || strings.Contains(strings.ToLower(uri)+"&", "password="+hidden+"&") {

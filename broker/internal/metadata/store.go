@@ -47,7 +47,7 @@ type Observer interface {
 	OnDeleted(users, vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once this broker's
 	// clients have submitted all publishes that they routed to the old groups of these queues.
-	// relocations is the value of Store.Relocations after the change.
+	// The argument "relocations" is the value of Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
@@ -66,7 +66,8 @@ type Store struct {
 	// client waits for them any more.
 	abandoned atomic.Int64
 	removals  removals
-	// evenly is true after groups are added, until all groups have the same number of queues.
+	// Store.evenly is true from the time that groups are added until all groups have the same number
+	// of queues.
 	evenly atomic.Bool
 	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating chan struct{}

@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// AppendPublish appends the op that enqueues a message in queues of one group. body is the size of
-// the message's body, which the caller must append next. The properties may include BCC keys
-// (entry.WithBCC).
+// AppendPublish appends the op that enqueues a message in queues of one group. The argument "body"
+// is the size of the message's body. The caller must append the body next. The properties may
+// include BCC keys (entry.WithBCC).
 func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
 	visible, _ := entry.CutBCC(properties)

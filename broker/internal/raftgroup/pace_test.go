@@ -35,7 +35,7 @@ func TestLingerGrowsWithEntryLatency(t *testing.T) {
 func TestAPublisherWithAFullWindowIsNotPipelining(t *testing.T) {
 	for name, c := range map[string]struct {
 		waiting []uint64 // the number of unconfirmed publishes at each new publish; the pattern repeats
-		atLeast int      // bounds on how often IsPipelining is true in 100 publishes
+		atLeast int      // atLeast and atMost bound how often IsPipelining is true in 100 publishes
 		atMost  int
 	}{
 		"waits for each confirm":       {waiting: []uint64{1}},

@@ -20,8 +20,8 @@ type Submission struct {
 	// Done is called once, on the loop: when the ops are applied and their quorum is reached, or when
 	// they are refused. It must not block.
 	Done func(Outcome)
-	// OnWeakQuorum is set if Quorum needs fewer copies than a commit. It is called at most once, before
-	// Done, when that quorum is reached.
+	// OnWeakQuorum is a callback for a submission whose Quorum needs fewer copies than a commit. It is
+	// called at most once, before Done, when that quorum is reached.
 	OnWeakQuorum func()
 
 	// MayLinger is set if the submission holds only acks. No client waits for such a submission, so it

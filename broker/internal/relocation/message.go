@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// appendMessage appends the ops that enqueue a message in its queue's new group. left is the
-// remaining TTL in milliseconds plus 1, or 0 for no TTL. gateway.Client.Expiries returns TTLs in
-// this form.
+// appendMessage appends the ops that enqueue a message in its queue's new group. The argument
+// "left" is 0 for no TTL, and otherwise 1 more than the remaining TTL in milliseconds.
+// gateway.Client.Expiries returns TTLs in this form.
 func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, m *entry.Content) []byte {
 	ops = queue.AppendRelocated(ops, d.Message, d.Deliveries, d.Redelivered)
 	if priority := amqp.RawProperties(m.Properties).Priority(); priority > 0 {

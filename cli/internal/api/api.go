@@ -149,7 +149,8 @@ func (a *Client) Probe(ctx context.Context, path string) error {
 // Close closes the idle connections. The client stays usable.
 func (a *Client) Close() { a.client.CloseIdleConnections() }
 
-// WithReason returns a client for the same broker that gives a reason when it closes connections.
+// WithReason returns a client for the same broker that sends a reason with its requests. If a
+// request closes connections, the broker passes the reason to those connections' clients.
 func (a *Client) WithReason(reason string) *Client {
 	other := *a
 	other.reason = strings.Join(strings.Fields(reason), " ") // A header is one line.
@@ -272,7 +273,7 @@ func (a *Client) GetPartial(ctx context.Context, path string, v any) (missing []
 	return missing, a.receive(path, answer, v)
 }
 
-// receive decodes the response body, if any, into v, and closes it.
+// receive decodes the response body, if any, into v, and closes the body.
 func (a *Client) receive(path string, answer *http.Response, v any) error {
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(answer.Body, MaxAnswer))

@@ -48,7 +48,7 @@ func WriteAtomically(path string, write func(io.Writer) error) error {
 	return os.Rename(file.Name(), path)
 }
 
-// OpenInput opens a file, or standard input for -.
+// OpenInput opens a file. If path is "-", it returns standard input.
 func OpenInput(c *cli.Context, path string) (io.ReadCloser, error) {
 	if path == "-" {
 		return io.NopCloser(c.App.Reader), nil

@@ -19,7 +19,7 @@ import (
 
 // Setting is a line of a rabbitmq.conf, or its equivalent from another source.
 type Setting struct {
-	File       string // "" for the file given to Parse; the name of a variable if Line is 0
+	File       string // "" for the file given to Parse; if Line is 0, File holds the name of a variable
 	Line       int
 	Key, Value string
 }
@@ -111,7 +111,8 @@ func (p *parser) drop(key string) {
 	}
 }
 
-// add is like put, but keeps all settings that only report a problem, although they share a key.
+// add is like put, but a setting that only reports a problem never replaces an earlier one with the
+// same key.
 func (p *parser) add(s Setting) {
 	if s.Key == "include" || s.Key == unreadable || s.Key == skipped {
 		p.settings = append(p.settings, s)
