@@ -143,7 +143,7 @@ func (c *catchupTest) last() uint64 {
 // arriving waits until the mirror is receiving a checkpoint.
 func (c *catchupTest) arriving() {
 	c.T.Helper()
-	// Spin, because Eventually could miss the transfer between two polls.
+	// Poll every millisecond, because c.Eventually could miss the transfer between two of its polls.
 	for began := time.Now(); !c.Brokers[c.away].Cluster().Transfers().Receiving(1); <-time.After(time.Millisecond) {
 		if time.Since(began) > 5*bt.Timeout {
 			c.T.Fatal("timed out waiting for a transfer")

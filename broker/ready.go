@@ -12,7 +12,7 @@ import (
 )
 
 // leaderTimeout is how long a starting broker waits for the leader of a queue group that has no
-// majority. This is long enough for running brokers to connect.
+// majority. The timeout is long enough for brokers that are already running to connect to this one.
 const leaderTimeout = 3 * time.Second
 
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
@@ -140,7 +140,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
 		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {
-			continue // A new copy reads missing bodies from other brokers.
+			continue // A new copy needs no wait, because it reads missing bodies from other brokers.
 		}
 		quorate, cancel := b.cluster.UntilMinority(ctx, g.ID())
 		var o raftgroup.Outcome

@@ -45,8 +45,8 @@ type Config struct {
 	Heartbeat time.Duration
 	// Logger receives the client's events. Default: none.
 	Logger *slog.Logger
-	// Observer is called for each publish and delivery, for traces and metrics. Default: none, which
-	// has no overhead.
+	// Observer is called for each publish and delivery, for traces and metrics. By default there is
+	// no observer, and so no overhead.
 	Observer Observer
 }
 

@@ -184,7 +184,7 @@ func whyEnded(ctx context.Context) error {
 //	}
 //
 // An error always ends the sequence. It means that the queue is gone, the broker refuses the
-// consumer, or the client is closed. Concurrency has no effect here.
+// consumer, or the client is closed. ConsumerConfig.Concurrency has no effect here.
 func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerConfig) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		k, err := c.newConsumer(queue, config)

@@ -2,7 +2,7 @@ package client
 
 // Delivery is a message that was delivered from a queue. It is settled once: by the handler's
 // result, or by Ack, Reject or Requeue. The settlement is sent asynchronously. If the connection
-// breaks before that, the message is delivered again.
+// breaks before the settlement is sent, the message is delivered again.
 type Delivery struct {
 	Message
 	// Queue is the queue that delivered the message.

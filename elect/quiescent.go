@@ -7,7 +7,8 @@ import "time"
 // beats go to a Watch, not to the elector.
 
 // MayQuiesce reports whether the elector can do without ticks until its next input. On a follower,
-// the leader's beats must mark the group as quiescent and carry the same position as this broker has.
+// this requires that the leader's beats mark the group as quiescent, and that the position in those
+// beats equals this broker's own position.
 func (e *Elector) MayQuiesce(now time.Time) bool {
 	if e.self < 0 || e.round != nil || e.pendingPromotion != nil || e.stopping || e.local.Missed != nil || e.isLeaderMissing(now, lateBeat) {
 		return false
@@ -41,8 +42,8 @@ func (e *Elector) LastBeat() (leader string, beat Beat, heard time.Time) {
 	return e.leader.name, beat, e.leader.silentSince
 }
 
-// Resume ends quiescence. heard is when the leader was last heard. Call Resume before
-// any other input.
+// Resume ends quiescence. The second argument is the time when the leader was last heard. Call
+// Resume before any other input.
 func (e *Elector) Resume(now, heard time.Time) {
 	e.lastInput = now
 	e.leader.heardAt, e.leader.silentSince = heard, heard

@@ -155,8 +155,8 @@ func (e *Elector) isBetterSuccessor(now time.Time, v, than *voter) bool {
 	return v.match > than.match
 }
 
-// activeLifetime is how long a mirror counts as active after raft has reported it as active. This
-// bridges the gap after each election timeout, when raft clears its activity flags.
+// activeLifetime is how long a mirror counts as active after raft has reported it as active. Raft
+// clears its activity flags after each election timeout, and this lifetime bridges the resulting gap.
 const activeLifetime = 500 * time.Millisecond
 
 // canTakeOver reports whether a mirror is alive and not being stopped, as far as the

@@ -135,8 +135,8 @@ func (w *writer) publish() {
 	for _, g := range w.commitOnly {
 		g.hard.Commit = g.writeHard.Commit
 	}
-	// More than maxUnsaved side indexes wait to be saved only if a slow disk blocks the compactor. The
-	// next Open rebuilds the indexes that are dropped here.
+	// The list of unsaved side indexes exceeds maxUnsaved only if a slow disk blocks the compactor.
+	// The oldest ones are then dropped here, and the next Open rebuilds them.
 	if n := len(mu.unsaved) - maxUnsaved; n > 0 {
 		mu.unsaved = append(mu.unsaved[:0], mu.unsaved[n:]...)
 	}

@@ -52,7 +52,7 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	}
 	for first := uint64(1); first <= 1000; first += 20 {
 		passThrough(t, l, first, first+19)
-		for compactionIsDue() { // A compactor that lags drops many segments at once, and can't keep them all.
+		for compactionIsDue() { // A compactor that lags drops many segments at once, and can't keep them all as spares.
 			runtime.Gosched()
 		}
 	}
@@ -68,7 +68,7 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	}
 	for _, path := range segmentFiles(t, dir) {
 		if bad, err := scanSegment(path, sequenceOf(t, path), func(record) error { return nil }); bad != nil || err != nil {
-			t.Errorf("%s after a clean close: %v, %v, want only valid records", path, bad, err)
+			t.Errorf("%s after a clean close: got the damage %v and the error %v, want only valid records", path, bad, err)
 		}
 	}
 	l = mustOpen(t, dir, Options{SlackBytes: 4 * small})
@@ -198,7 +198,7 @@ func TestReadRangeSeesEntriesAppendedDuringTheRead(t *testing.T) {
 		return nil
 	})
 	if err != nil || read != 10 {
-		t.Fatalf("ReadRange read %d entries, %v, want 10", read, err)
+		t.Fatalf("ReadRange read %d entries (error: %v), want 10", read, err)
 	}
 }
 

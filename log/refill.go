@@ -26,17 +26,18 @@ import (
 // removed when the floor (the position of the group's checkpoint) passes them.
 
 // Refill writes live entries at or below the position of a future checkpoint, in any order. The
-// entries must be committed. Refill skips entries that are already refilled, or that the group has at
-// or below its commit index. It does write entries above the commit index, since Checkpoint discards
-// the group's own entries there. Entries at or below the current floor join the group immediately.
+// entries must be committed. Refill skips an entry that is already refilled. It also skips an entry
+// that the group already has, if the entry is at or below the group's commit index. It does write
+// entries above the commit index, since Checkpoint discards the group's own entries there. Entries
+// at or below the current floor join the group immediately.
 //
 // Like Append, Refill goes through the writer, with the same group commit and limits. Payloads must
 // not change until the callback is called. If the log has stopped, the callback gets the error that
 // stopped the log. If an entry can't be encoded, the callback gets ErrInvalidAppend before Refill
 // returns.
 //
-// Read finds a refilled entry, unless the group has its own entry at that index. Once a Checkpoint
-// has passed the refilled entries, they stay live until Release or ReleaseExcept frees them.
+// Log.Read can return a refilled entry, unless the group has its own entry at that index. Once a
+// Checkpoint has passed the refilled entries, they stay live until Release or ReleaseExcept frees them.
 func (l *Log) Refill(id entry.GroupID, entries []Entry, done func(error)) {
 	var err error
 	for k := range entries {

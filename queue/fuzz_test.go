@@ -82,7 +82,7 @@ func FuzzOps(f *testing.F) {
 		var fx Effects
 		err := m.Apply(4, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx)
 		if (checked == nil) != (err == nil) || err != nil && !errors.Is(err, ErrMalformed) {
-			t.Fatalf("checkOps returned %v and Apply %v, want both nil or both ErrMalformed", checked, err)
+			t.Fatalf("checkOps returned %v and Apply returned %v, want both nil or both ErrMalformed", checked, err)
 		}
 		if err != nil {
 			return

@@ -2,8 +2,9 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// rankShift is the bit position of the rank in a message id. Ranks number the priorities, and rank 0
-// is the highest. So ids ascend in delivery order, and code that iterates by id respects priorities.
+// rankShift is the bit position of the rank in a message id. A rank is the number of a priority,
+// counted from the top: rank 0 is the highest priority. So ids ascend in delivery order, and code
+// that iterates by id respects priorities.
 const rankShift = 54
 
 // HighestPriority is the highest priority that a queue can have.

@@ -13,9 +13,9 @@ type Budget struct {
 	rings     atomic.Int64 // number of rings that hold more than idleBytes
 }
 
-// These constants divide the per-ring limit. Dividing it by idleShare gives Budget.idleBytes (80 KiB
-// for a limit of 20 MiB). A group is busy if it appends more than 1/busyShare of the limit between
-// two calls of ForgetRecent.
+// These constants are divisors of the per-ring limit. That limit divided by idleShare gives
+// Budget.idleBytes (80 KiB for a limit of 20 MiB). A group is busy if it appends more than
+// 1/busyShare of the limit between two calls of ForgetRecent.
 const (
 	idleShare = 256
 	busyShare = 16

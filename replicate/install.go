@@ -114,8 +114,8 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	if !n.raft.HasReady() {
 		return false, nil
 	}
-	// If raft adopted the snapshot, its Ready contains the snapshot and nothing to apply. Any
-	// other Ready waits for the next Advance.
+	// If raft adopted the snapshot, the raft.Ready contains the snapshot and no entries to apply. A
+	// raft.Ready without a snapshot is kept until the next call of Advance.
 	ready := n.raft.Ready()
 	if raft.IsEmptySnap(ready.Snapshot) {
 		n.readies = append(n.readies, ready)

@@ -106,8 +106,8 @@ func (n *Node) Members() Members { return n.storage.members.clone() }
 // cheaper than comparing two Members values.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
-// MembersChangedAt returns the index that was the end of the log at the time of the latest
-// membership change, as far as this leader knows.
+// MembersChangedAt returns the index at which the log ended when the members last changed, as far
+// as this leader knows.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
 // MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest

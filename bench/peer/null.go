@@ -10,9 +10,10 @@ import (
 const nullFrameMax = 131072
 
 // Null serves AMQP 0-9-1 on the listener until ctx ends. It does the minimum work: it parses a
-// publish, hands the message to one consumer with credit in each queue, and sends the confirm. It
-// stores and mirrors nothing, and drops messages for queues without consumers. So a run against it
-// measures only the machine, the network stack and the client; no broker is faster.
+// publish, routes the message, and sends the confirm. Each queue hands the message to one consumer
+// that has credit. Null stores and mirrors nothing, and drops messages for queues without consumers.
+// So a run against it measures only the machine, the network stack and the client; no broker is
+// faster.
 //
 // It supports queues and fanout exchanges, which it never deletes, and one channel per connection.
 // It accepts any user. A connection that publishes to its own consumer may deadlock.

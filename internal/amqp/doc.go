@@ -30,10 +30,11 @@
 //	A array: its length in bytes (32 bits), then the type and value of each element
 //	F table    V nothing
 //
-// Methods that are not on a hot path are structs with Parse and Append (methods_gen.go, generated
-// from the specification's XML). The methods on the publish and deliver paths also have views: structs
-// whose fields point into the frame's bytes. To encode those AMQP methods, use the Append functions
-// that take byte slices. The views and these functions don't allocate.
+// Each AMQP method that is not on a hot path is a struct with the Go methods Parse and Append
+// (methods_gen.go, generated from the specification's XML). The AMQP methods on the publish and
+// deliver paths also have views: structs whose fields point into the frame's bytes. To encode those
+// AMQP methods, use the Append functions that take byte slices. The views and these functions don't
+// allocate.
 //
 // Malformed input never causes a panic. It yields an *Error with the reply code for closing the
 // channel or connection. Encoding has preconditions instead of errors, because the broker checks all

@@ -75,8 +75,8 @@ func (r *randomReader) Read(b []byte) (int, error) {
 }
 
 func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
-	// The texts are RabbitMQ 3.10.8's answers. Our behaviour differs only for an unknown frame type,
-	// which RabbitMQ does not refuse until the payload has arrived.
+	// The texts are RabbitMQ 3.10.8's answers. Our behaviour differs only for an unknown frame type:
+	// we refuse the frame at once, while RabbitMQ first waits for the payload.
 	for _, c := range []struct{ name, bytes, text string }{
 		{"bad end marker", "\x03\x00\x01\x00\x00\x00\x03abc\xcd", `FRAME_ERROR - type 3, all octets = <<"abc">>: {invalid_frame_end_marker,205}`},
 		{"bad end marker of a long frame", "\x03\x00\x01\x00\x00\x00\x12" + strings.Repeat("\x01", 18) + "\xcd",
@@ -96,7 +96,7 @@ func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !reader.Buffered() {
-				t.Error("Buffered is false, want true, because Next can return the error without reading more bytes")
+				t.Error("Buffered() = false, want true: Next can return the error without reading more bytes")
 			}
 			for range 2 {
 				_, err := reader.Next()
@@ -178,7 +178,7 @@ func TestBufferedIsFalseWhenNextMayBlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		if reader.Buffered() != want {
-			t.Errorf("after frame %d Buffered is %t, want %t", i, !want, want)
+			t.Errorf("after frame %d, Buffered() = %t, want %t", i, !want, want)
 		}
 	}
 	go client.Write(two[9:12])
@@ -308,12 +308,12 @@ func TestAnnouncedFrameSizeIsNotPreallocated(t *testing.T) {
 	// A frame of 1 MiB exceeds the largest pooled buffer. Memory must grow with the bytes received.
 	reader = NewReader(iotest.OneByteReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 1<<20)))), 0)
 	if f, err := reader.Next(); err != nil || len(f.Payload) != 1<<20 || len(reader.buffer.bytes) > 4<<20 {
-		t.Errorf("got %d bytes in a buffer of %d, %v; want 1 MiB in at most 4 MiB", len(f.Payload), len(reader.buffer.bytes), err)
+		t.Errorf("got a payload of %d bytes in a buffer of %d bytes (error: %v), want 1 MiB in a buffer of at most 4 MiB", len(f.Payload), len(reader.buffer.bytes), err)
 	}
 }
 
 func TestTenThousandIdleReadersCostLittle(t *testing.T) {
-	// Streams other than plain sockets, such as TLS, keep the smallest buffer.
+	// If the stream is not a plain socket (TLS, for example), an idle reader keeps the smallest buffer.
 	before := heap()
 	readers := make([]*Reader, 10_000)
 	for i := range readers {

@@ -59,7 +59,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 		}
 		back, rest, err := ParseTable(encoded)
 		if err != nil || len(rest) > 0 || !reflect.DeepEqual(back, table) {
-			t.Fatalf("seed %d: a round trip changed %v to %v, %v", seed, table, back, err)
+			t.Fatalf("seed %d: a round trip changed the table %v to %v (error: %v)", seed, table, back, err)
 		}
 		if !validTable(encoded[4:], 0) {
 			t.Fatalf("seed %d: validTable rejects %v", seed, table)
@@ -68,7 +68,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 			field, ok := RawTable(encoded[4:]).Lookup(key)
 			got, err := parseField(field.Type, field.Bytes, 0)
 			if !ok || err != nil || !reflect.DeepEqual(got, value) {
-				t.Fatalf("seed %d: key %q has the value %v, but Lookup found %v, %v", seed, key, value, got, err)
+				t.Fatalf("seed %d: key %q has the value %v, but Lookup found %v (error: %v)", seed, key, value, got, err)
 			}
 		}
 	}

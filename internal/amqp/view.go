@@ -57,7 +57,7 @@ func AppendDeliver(dst []byte, channel uint16, consumerTag string, deliveryTag u
 	return endFrame(appendShort(dst, key), start)
 }
 
-// AppendGetOk appends basic.get-ok. messages is how many are left in the queue.
+// AppendGetOk appends basic.get-ok. The last argument is the number of messages left in the queue.
 func AppendGetOk(dst []byte, channel uint16, deliveryTag uint64, redelivered bool, exchange, key []byte, messages uint32) []byte {
 	dst, start := beginMethod(dst, channel, IDBasicGetOk)
 	dst = binary.BigEndian.AppendUint64(dst, deliveryTag)

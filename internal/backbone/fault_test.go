@@ -63,7 +63,7 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 		t.Errorf("DeadLink = %v, %t; want replication, true", class, is)
 	}
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
-		t.Errorf("SendLink in another class returned %v, want ErrDown", err)
+		t.Errorf("while the replication link is dead, SendLink on the gateway link returned %v, want ErrDown", err)
 	}
 	dead.Store(false)
 	b1.awaitCount(t, "up", "b2", 2)

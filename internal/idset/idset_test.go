@@ -64,7 +64,8 @@ func list(ranges []entry.Range) (ids []entry.MessageID) {
 	return ids
 }
 
-// An ack shifts the ranges of one block, so the block size bounds its cost.
+// Removing an id, as an ack does, shifts the ranges within one block. So the size of a block limits
+// the cost of an ack.
 func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
 	const ids = 20_000
 	r := rand.New(rand.NewPCG(1, 0))

@@ -1,8 +1,8 @@
 // Package localaccess lets a user who can read a broker's data directory manage the broker without
 // a password. At each start, the broker writes a file in that directory, with the URL of its HTTP API
 // and a new token. The broker deletes the file when it stops. After a crash the file stays, and
-// another program may take the port. So commands verify the listener's identity before they send a
-// secret: see Access.Dial.
+// another program may listen on the API's port. So commands verify the listener's identity before
+// they send a secret: see Access.Dial.
 package localaccess
 
 import (

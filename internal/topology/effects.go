@@ -53,8 +53,8 @@ type OpResult struct {
 	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
 	// Other brokers receive only Code and Name.
 	Name string
-	// Queue is the queue that a declare created or found, or that a delete removed. Exchange is
-	// the same for an exchange.
+	// Queue is the queue that the op created, found already declared, or deleted. The field Exchange
+	// is set in the same way by ops on exchanges.
 	Queue    *Queue
 	Exchange *Exchange
 }

@@ -228,9 +228,9 @@ func (s *State) Permissions() []Permission {
 // Results of CheckAccess may be cached while the number stays the same.
 func (s *State) AccessVersion() uint64 { return s.access }
 
-// Replace prepares the restored state s to replace the old state. It raises the access version of s
-// above the old state's version, which invalidates cached access checks. Afterwards, a *Queue that a
-// caller got from the old state reports the policies of s.
+// Replace prepares s, which was restored from a checkpoint, to replace the old state. It raises the
+// access version of s above the old state's version, which invalidates cached access checks. A caller
+// may still hold a *Queue from the old state. From now on, that *Queue reports the policies in s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	s.links.definitions += old.links.definitions

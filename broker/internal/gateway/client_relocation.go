@@ -8,8 +8,8 @@ import (
 )
 
 // Adopt returns the ops that make another group take over queues. It also returns the queues that
-// this group doesn't have. number is a random value that the other group stores with each of the
-// queues: see queue.Machine.AppendAdopt.
+// this group doesn't have. The argument number is a random value that the other group stores with
+// each of the queues: see queue.Machine.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
 	ops, missing = m.adoption()
@@ -40,8 +40,8 @@ func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
 	return err
 }
 
-// Leave is like Detach, for a consumer that follows its queue to another group. No other consumer
-// becomes the active one in this group.
+// Leave is like Detach, for a consumer that follows its queue to another group. If the queue has a
+// single active consumer, this group does not make another consumer the active one.
 func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, true, done) }
 
 // Precedence returns a consumer's rank, so that it can keep that rank in its queue's new group: see

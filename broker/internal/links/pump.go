@@ -19,8 +19,8 @@ const (
 	OnConfirm AckMode = iota
 	// OnPublish acks a message after it has been written to the destination's socket.
 	OnPublish
-	// NoAck works as OnPublish does. A consumer without acks would have no prefetch limit, so the source
-	// would hand over its whole queue at once.
+	// NoAck works like OnPublish, so the link still acks. A consumer without acks would have no
+	// prefetch limit, so the source would hand over its whole queue at once.
 	NoAck
 )
 
@@ -34,10 +34,11 @@ const maxPrefetch = 1<<16 - 1
 // the messages, and has up to Prefetch of them in flight. If the destination refuses a message, the
 // pump waits and publishes the message again, or sets the message aside (pump_aside.go).
 type Pump struct {
-	// From and To must be two connections: a pump that holds many bytes stops reading From.
+	// From and To must be separate connections, because a pump that holds many bytes stops reading
+	// from the source's connection.
 	From, To *End
 	Queue    string
-	// ConsumerTag is the link's name if it is empty.
+	// ConsumerTag defaults to the link's name.
 	ConsumerTag       string
 	ConsumerArguments amqp.Table
 	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
@@ -48,8 +49,8 @@ type Pump struct {
 	// Limit, if not 0, is the number of messages after which Run returns nil. The source delivers no more
 	// than that number.
 	Limit int
-	// Until, if not nil, ends Run when it is closed. The pump cancels its consumer and passes the messages
-	// that it has received. Then Run returns nil, and may be called again.
+	// Until, if not nil, is a channel whose closing ends Run. The pump cancels its consumer and forwards
+	// the messages that it has received. Then Run returns nil, and may be called again.
 	Until <-chan struct{}
 	// Rewrite, if not nil, may change a message before it is published. out starts as a copy of d, and
 	// shares its headers, which may be nil. If Rewrite returns false, the message is acked and dropped.
@@ -68,8 +69,8 @@ type Pump struct {
 // Outgoing is a message as the pump publishes it.
 type Outgoing struct {
 	Exchange, Key string
-	// Mandatory makes the pump keep a message that no queue takes. The default exchange always counts as
-	// mandatory.
+	// Mandatory makes the pump keep a message that no queue takes. A publish to the default exchange
+	// always counts as mandatory.
 	Mandatory bool
 	amqp.Publishing
 }
@@ -101,9 +102,9 @@ func outgoingOf(d *amqp.Delivery) Outgoing {
 	}}
 }
 
-// Run passes messages until ctx ends, an end fails, or Limit or Until stops the pump. It reports to the
-// attempt that the link is running, and counts the messages there. Run returns nil only after the source
-// has processed the last ack.
+// Run forwards messages until ctx ends, the source or the destination fails, or Limit or Until stops
+// the pump. It records in the Attempt that the link is running, and counts the messages there. Run
+// returns nil only after the source has processed the last ack.
 func (p *Pump) Run(ctx context.Context, a *Attempt) error {
 	defer p.From.socket.closeAfter(ctx)()
 	defer p.To.socket.closeAfter(ctx)()
@@ -136,7 +137,8 @@ func prefixed(prefix string, err error) error {
 	return fmt.Errorf("%s %w", prefix, err)
 }
 
-// waiting shows in the status why a running link passes nothing; "" says that the link continues.
+// waiting shows in the link's status why a running link forwards no messages. An empty reason means
+// that the link is forwarding again.
 // A new reason also becomes the link's last error, and is logged.
 func (a *Attempt) waiting(reason string) {
 	isNew := false

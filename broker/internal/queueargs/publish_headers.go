@@ -73,8 +73,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	return o, err
 }
 
-// firstField returns found if it is set, and otherwise next. So if a header is repeated, the first
-// occurrence wins.
+// firstField returns its first argument if that field is set, and otherwise its second. So if a
+// header is repeated, the first occurrence wins.
 func firstField(found, next amqp.RawField) amqp.RawField {
 	if found.Type != 0 {
 		return found

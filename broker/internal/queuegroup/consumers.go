@@ -98,8 +98,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 }
 
 // attach adds a consumer. inFlight is the number of the consumer's deliveries that are not yet
-// written to its socket. held lists the messages that the consumer got from an earlier leader. For
-// a no-ack consumer, unwritten holds the messages that this leader already knows to be unwritten.
+// written to its socket. The argument held lists the messages that the consumer got from an earlier
+// leader. For a no-ack consumer, the last argument is the set of messages that, as this leader
+// already knows, are not yet written to the socket.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -127,8 +128,8 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	return nil
 }
 
-// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer,
-// written lists those messages, and the consumer's gateway settles them.
+// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer, the
+// last argument lists the written messages, and the consumer's gateway settles them.
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]

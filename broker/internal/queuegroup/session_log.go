@@ -9,10 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionLog tracks the gateway sessions that are recorded in the group's log. A leader logs a
-// session before it delivers to that session, so the next leader knows which gateways must report
-// their unacked messages. The messages of a session that is gone are delivered again, marked as
-// redelivered.
+// sessionLog tracks the gateway sessions that are recorded in the group's log. A leader records a
+// session there ("logs" it) before it delivers to that session. So the next leader knows which
+// gateways must report their unacked messages. The messages of a session that is gone are delivered
+// again, marked as redelivered.
 type sessionLog struct {
 	earlier []entry.SessionID        // sessions that earlier leaders logged
 	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
@@ -49,8 +49,8 @@ func (g *Group) logSession(from *gateway.Session) {
 	}
 }
 
-// unlogSession removes a session from the log. It appends the op for the removal to g.ownOps, which
-// will also get the ops that requeue the session's messages. These ops come after all of the
+// unlogSession removes a session from the log. It appends the op for the removal to g.ownOps. The ops
+// that requeue the session's messages will be appended there too. All of these ops come after the
 // session's submissions, so the session's acks still take effect.
 func (g *Group) unlogSession(from *gateway.Session) {
 	l := g.sessions

@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Regression: a leader dropped the active consumer's broker, and a second consumer took over. Then
-// the leader was lost. Under the next leader the first consumer became active again, so both
-// consumers were active.
+// Regression: a leader dropped the session of the active consumer's broker, and a second consumer
+// took over. Then the leader was lost. Under the next leader the first consumer became active
+// again, so both consumers were active.
 func TestPromotedConsumerStaysActiveAfterLeaderChange(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}

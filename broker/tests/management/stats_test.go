@@ -66,7 +66,7 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 		t.Helper()
 		for name, n := range want {
 			if got, _ := o.Stats[name].(float64); got != n {
-				t.Errorf("%s has the value %v in the counter %s, want %v", what, got, name, n)
+				t.Errorf("%s: got %v for the counter %s, want %v", what, got, name, n)
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	c.ExpectEmpty("classic")
 }
 
-// Consuming, getting and declaring all count as using a queue.
+// Each of basic.consume, basic.get and queue.declare counts as using a queue.
 func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)

@@ -42,7 +42,7 @@ Examples:
 
 Examples:
    mirrormq vhost delete test`,
-			Flags: api.Flags(&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (the default without a terminal)"}),
+			Flags: api.Flags(&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (without a terminal, the command never asks)"}),
 			Action: func(c *cli.Context) error {
 				if c.NArg() == 1 { // Prompt before the API's --timeout starts.
 					if err := confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {

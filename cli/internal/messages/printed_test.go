@@ -20,7 +20,7 @@ func TestRedeliveriesOfPrintedMessagesAreRecognized(t *testing.T) {
 		want bool
 	}{
 		{message("a", int64(1), true), true},
-		{message("a", int64(1), false), false}, // A user published the message again, so it is no redelivery.
+		{message("a", int64(1), false), false}, // This is not a redelivery: a user published the message again.
 		{message("a", int64(2), true), false},
 		{message("b", int64(1), true), false},
 		{message("a", "1", true), false},

@@ -18,7 +18,7 @@ func clusterOpenCommand() *cli.Command {
 		Usage: "allow other brokers to join a standalone broker",
 		Description: `The broker keeps running with all its data, and its clients notice nothing. It
 listens for other brokers at --backbone. It stores that address and the secret in
-its data directory, so you start it as before. Then run on another machine:
+its data directory, so its start command stays the same. Then run on another machine:
 
    mirrormq serve --join HOST:PORT --cluster-secret-file FILE
 

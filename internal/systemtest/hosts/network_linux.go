@@ -118,7 +118,7 @@ func (h *host) dial(ctx context.Context, protocol, address string) (net.Conn, er
 	}
 	connection, err := new(net.Dialer).DialContext(ctx, protocol, address)
 	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-		return nil, errors.Join(err, back) // The thread stays locked, and so ends with its goroutine.
+		return nil, errors.Join(err, back) // The thread stays locked, so Go ends it when the goroutine exits.
 	}
 	runtime.UnlockOSThread()
 	return connection, err

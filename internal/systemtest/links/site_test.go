@@ -70,12 +70,13 @@ func (s *site) putParameter(component, name, format string, args ...any) {
 	s.request("PUT", "parameters/"+component+"/VHOST/"+name, `{"value":`+fmt.Sprintf(format, args...)+"}")
 }
 
-// awaitAnswer repeats a GET until its answer contains want, or no longer does if present is false.
+// awaitAnswer repeats a GET until its answer contains the given text. If present is false, it
+// repeats the GET until the answer lacks that text.
 func (s *site) awaitAnswer(path, want string, present bool) {
 	s.t.Helper()
 	eventually(s.t, func() error {
 		if answer := s.request("GET", path, ""); strings.Contains(answer, want) != present {
-			return fmt.Errorf("GET %s on %s returns %s; want the presence of %s to be %t", path, s.broker.Program.Name(), answer, want, present)
+			return fmt.Errorf("GET %s on %s returns %s; does the answer contain %s? want %t", path, s.broker.Program.Name(), answer, want, present)
 		}
 		return nil
 	})

@@ -19,7 +19,8 @@ const (
 	// its connection and receives late frames.
 	clientHeartbeat = 2 * time.Minute
 	prefetch        = 100
-	// A consumer delays up to heldBack acks, for at most ackPause, so that it always has unacked messages.
+	// A consumer delays some acks, so that it always has unacked messages. heldBack limits the number
+	// of delayed acks, and ackPause limits the delay.
 	heldBack = 8
 	ackPause = 20 * time.Millisecond
 )

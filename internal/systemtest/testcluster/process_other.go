@@ -6,7 +6,7 @@ import "syscall"
 
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitStop returns at once. Only faults that are injected on Linux need to wait for a stop.
+// awaitStop returns at once. Only fault injection on Linux needs to wait until a process has stopped.
 func awaitStop(int) error { return nil }
 
 // loopback returns the only loopback address that is sure to exist.

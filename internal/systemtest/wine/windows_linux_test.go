@@ -21,7 +21,8 @@ const (
 	libraries = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows"
 )
 
-// install installs Wine if it is missing. It returns the reason if that is impossible, or else "".
+// install installs Wine if it is missing. It returns "" on success, or else the reason why Wine can't
+// be installed.
 func install(t *testing.T) (lacks string) {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -103,7 +104,7 @@ func (w *windows) dataThere() string { return "Z:" + strings.ReplaceAll(w.data, 
 
 // forwarder builds a DLL with a single export. That export forwards to a function of another DLL.
 func forwarder(library, function, target string) []byte {
-	const header, page = 0x200, 0x1000 // the offsets of the only section in the file and in memory
+	const header, page = 0x200, 0x1000 // the only section's offset in the file, and its offset in memory
 	const tables = 40 + 4 + 4 + 2      // the directory, and its lists of addresses, names and ordinals
 	names := []string{library, function, target}
 	var at []uint32
