@@ -75,7 +75,7 @@ type BacklogOptions struct {
 	Driver driver.Driver
 }
 
-// Backlog starts the peer, fills a queue, restarts the broker, and drains the
+// Backlog starts the broker that peer describes, fills a queue, restarts the broker, and drains the
 // queue with one consumer, checking that all messages arrive in order.
 func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOptions) (BacklogReport, error) {
 	report := BacklogReport{Broker: peer.Program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
@@ -94,7 +94,7 @@ func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOpti
 	if err != nil {
 		return report, err
 	}
-	defer func() { broker.Kill() }() // This is a closure because the restart reassigns the variable.
+	defer func() { broker.Kill() }() // A closure is needed, because the restart assigns a new value to broker.
 	if err := r.fill(ctx, broker, &report); err != nil {
 		return report, err
 	}

@@ -19,8 +19,8 @@ func compareCommand(binary string) *cli.Command {
 		"run starts fresh brokers on loopback, in a temporary directory, and stops them before\n" +
 		"the next run. The output shows the medians, the ratios of the medians, and the range\n" +
 		"of the ratios over the rounds. RabbitMQ is Debian's package with quorum queues. The\n" +
-		"others are built into this program. jetstream is a NATS server that syncs its disk\n" +
-		"every two minutes; jetstream-sync is the same with sync: always. null is a broker that\n" +
+		"others are built into this program. The broker 'jetstream' is a NATS server that syncs\n" +
+		"its disk every two minutes; 'jetstream-sync' syncs every write. The broker 'null'\n" +
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
 		"   mirrormq bench compare --against old=/usr/bin/mirrormq --driver lean --no-worse\n\n" +
@@ -32,8 +32,8 @@ func compareCommand(binary string) *cli.Command {
 		"measured, and its peak memory covers the whole time since it started:\n\n" +
 		"   mirrormq bench compare --against rabbit4=amqp://guest:guest@127.0.0.1:5672/,$(pidof beam.smp)\n\n" +
 		"For scenarios with messages, the table shows the brokers' CPU time per message and the\n" +
-		"time from a publish to its confirm and to its delivery (end to end). Memory after\n" +
-		"the load is measured once the brokers have had no clients for the time set by --rest.\n\n" +
+		"time from a publish to its confirm and to its delivery (end to end). The figure for memory\n" +
+		"after the load is taken once the brokers have had no clients for the time set by --rest.\n\n" +
 		"Scenarios:\n"
 	for _, s := range Scenarios() {
 		text += fmt.Sprintf("   %-15s %s\n", s.Name, s.What)

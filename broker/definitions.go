@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// readDefinitions reads c.LoadDefinitions. The files of a directory count as one file.
+// readDefinitions reads c.LoadDefinitions. If that path is a directory, its JSON files are merged.
 func (c Config) readDefinitions() (definitions.StartupConfig, error) {
 	f, hash := definitions.StartupConfig{Path: c.LoadDefinitions, File: &definitions.File{}}, sha256.New()
 	paths, err := definitionFiles(f.Path)
@@ -42,7 +42,7 @@ func (c Config) readDefinitions() (definitions.StartupConfig, error) {
 // definitionFiles returns the path itself, or the JSON files in it if it is a directory.
 func definitionFiles(path string) (files []string, _ error) {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
-		return []string{path}, nil // Reading the file reports the error.
+		return []string{path}, nil // If Stat failed, the caller gets the error when it reads the file.
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {

@@ -66,7 +66,7 @@ type simConsumer struct {
 	onAttached                  func()
 	former                      []queue.ConsumerID // the consumer's ids in groups that it has not left yet
 	group                       entry.GroupID
-	attached, leaves, cancelled bool // leaves is set once a cancel was requested
+	attached, leaves, cancelled bool // the field leaves is true once a cancel was requested
 	follows                     bool // the consumer is following its queue to the next group
 }
 

@@ -13,12 +13,12 @@ import (
 type kind uint8
 
 const (
-	kindEntry     kind = 1 // a raft entry; discards the group's older entries from its index on
+	kindEntry     kind = 1 // a raft entry; it discards the group's previously written entries with the same or a higher index
 	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
 	kindHardState kind = 3 // raft's hard state; the term and commit index are in the header, and the vote is the 8-byte payload
 	kindSynced    kind = 4 // states that all earlier records were synced before this one was written
-	kindFront     kind = 5 // marks where the log begins: the index field holds a sequence number, and all segments before it are dropped
-	kindRefill    kind = 6 // an entry for a future checkpoint; it joins the group once a checkpoint covers its index
+	kindFront     kind = 5 // marks where the log begins: the index field holds a segment's sequence number, and all earlier segments are dropped
+	kindRefill    kind = 6 // an entry for a future checkpoint; the entry becomes part of the group's log once a checkpoint covers its index
 )
 
 func (k kind) String() string {
@@ -85,8 +85,9 @@ func prefixLen(size int64) int {
 
 // placeSeed returns the initial value of a record's CRC. This value makes the checksum cover the
 // record's place (segment and offset), although the record does not store its place. So a record is
-// valid only where it was written. Old records in a reused file are invalid. So are records inside a
-// message body that happens to contain a log file. The mixing function comes from splitmix64.
+// valid only where it was written. Old records in a reused file are invalid. If a message body happens
+// to contain a log file, the records in that body are invalid too. The mixing function comes from
+// splitmix64.
 func placeSeed(segment uint64, offset int64) uint32 {
 	x := segment*0x9e3779b97f4a7c15 + uint64(offset)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

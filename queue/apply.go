@@ -248,8 +248,8 @@ func (m *Machine) touch(q *queueState, fx *Effects) {
 	}
 }
 
-// markRedelivered marks as redelivered all messages that may have been delivered so far. It covers
-// one queue, or all queues if id is 0. O(queues).
+// markRedelivered sets the redelivered flag of all messages that may have been delivered so far. It
+// covers one queue, or all queues if id is 0. It costs O(queues).
 func (m *Machine) markRedelivered(id entry.QueueID) {
 	for _, q := range m.queues {
 		if id == 0 || q.id == id {

@@ -11,7 +11,7 @@ import (
 // This file handles the source queue, in which a message dies. dead_letter.go handles the target
 // queues, which receive the dead letter. doc.go explains both.
 
-// Death identifies the death of a message, and so every copy of its dead letter.
+// Death identifies the death of a message. All copies of the dead letter carry the same Death.
 type Death struct {
 	// Stream is a random number that each leader picks for each queue. It is not a counter, because a
 	// counter could repeat after a group has lost entries, and new dead letters would then be dropped

@@ -6,7 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Dropped messages are dead-lettered even if the limit is gone when the next leader starts.
+// Messages that a length limit has dropped are dead-lettered, even if the limit is removed before the
+// next leader starts.
 func TestMessagesStayDroppedAfterTheLimitIsRemoved(t *testing.T) {
 	m := NewMachine()
 	ops := AppendCreate(nil, 1, Settings{LimitsLength: true, MaxLength: 1})

@@ -157,9 +157,10 @@ func appendOfLeader(from, to, term, prevTerm, prevIndex uint64, entries ...Entry
 	return m
 }
 
-// This is figure 8 of the Raft paper (section 5.4.2) for a quorum of two out of five. Entries are
-// written as term/index. Member 5 may hold entry 2/2, which wins over every copy of entry 1/2 in an
-// election. So a leader of term 3 must not confirm entry 1/2 until an entry of term 3 is on two disks.
+// This is figure 8 of the Raft paper (section 5.4.2) for a quorum of two out of five. The notation
+// for an entry is term/index. Member 5 may hold entry 2/2, and could then win an election against
+// the members whose logs end with entry 1/2. So a leader of term 3 must not confirm entry 1/2 until
+// an entry of term 3 is on two disks.
 func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	c := newCluster(t, 5, Config{MaxMessage: 1})
 	one, two, five := c[0], c[1], c[4]

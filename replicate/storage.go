@@ -22,7 +22,7 @@ type storage struct {
 	state   HardState
 	members Members
 
-	// pacedUpTo returns the last index up to which a read that starts at lo is paced (rate-limited), or
+	// pacedUpTo returns the last index of the paced (rate-limited) part of a read that starts at lo, or
 	// 0 if the read is not paced. Only reads for mirrors that are far behind are paced: see feed.go.
 	pacedUpTo func(lo uint64) (upto uint64)
 	feeder    Feeder

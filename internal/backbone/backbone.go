@@ -217,8 +217,8 @@ func (b *Backbone) Heard(from string) time.Time {
 	return b.began.Add(time.Duration(b.heard[n].Load()))
 }
 
-// DeadLink returns the traffic class of a dead link to a live peer. Because of that link, the peer
-// counts as down. DeadLink returns false if there is no such link.
+// DeadLink reports whether a link to a peer is dead although the peer is alive, and returns that
+// link's traffic class. A peer with such a link counts as down.
 func (b *Backbone) DeadLink(to string) (Class, bool) {
 	n, ok := b.other(to)
 	dead := b.dead[n].Load()
@@ -245,8 +245,8 @@ func (b *Backbone) Consumed(c Class, from string, bytes int) {
 	}
 }
 
-// Reopen lets a broken link accept messages again (Config.HoldBroken). The owner calls it after
-// LinkBroken, and then resends the possibly lost messages in order.
+// Reopen lets a broken link accept messages again (see Config.HoldBroken). The Backbone's owner calls
+// it after LinkBroken, and then resends, in order, the messages that may have been lost.
 func (b *Backbone) Reopen(c Class, to string) {
 	if n, ok := b.other(to); ok {
 		b.conns[c].out.reopen(n)

@@ -50,7 +50,7 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	if d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}}); len(d.fx.QueuesConfigured) != 1 {
 		t.Errorf("QueuesConfigured lists %d queues, want 1", len(d.fx.QueuesConfigured))
 	}
-	if got := record.Argument("x-max-length"); got != int64(2) { // A queue record from before the change shows the new policy too.
+	if got := record.Argument("x-max-length"); got != int64(2) { // The record was read before the change, but it shows the new policy too.
 		t.Errorf("the queue record from before the policy change has the limit %v, want 2", got)
 	}
 	d.do(AppendDeletePolicy(nil, "/", "long", false))

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Queues that need attention sort first, by urgency. A filter selects only these queues.
+// Queues that need attention are listed first, in order of urgency. A filter selects only these queues.
 func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 	f := newFake()
 	s := newServer(f)

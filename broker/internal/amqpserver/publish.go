@@ -26,12 +26,12 @@ const (
 )
 
 // incoming is a channel's partly received publish. A single-frame body is not stored here: it is
-// copied straight from the frame to the ops of its groups. Owned by the reader.
+// copied straight from the frame to the ops of its groups. The connection's reader owns this struct.
 type incoming struct {
 	expects   expectedContent
 	mandatory bool
 	route     *route
-	options   queueargs.PublishOptions // parsed from the headers; the memory of Producer is reused
+	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
 	// properties is copied from the content header and includes the BCC keys (see withBCC). Its
 	// memory is reused.
 	properties []byte
@@ -45,7 +45,7 @@ type incoming struct {
 	routed int // size of the route in bytes, if it was built for this message only
 	held   int // bytes counted in heldMemory
 	large  int // equals incoming.size if the size is at least largeContent; otherwise 0
-	// reserved is set if the large content has a reservation: see awaitContents.
+	// The flag reserved is true if memory was reserved for a large content: see awaitContents.
 	reserved bool
 }
 
@@ -115,7 +115,7 @@ func (ch *channel) basicPublish(arguments []byte) error {
 	return nil
 }
 
-// keepOptions stores a copy of the options, because they point into the content header's frame.
+// keepOptions stores a copy of o, because o.Producer points into the content header's frame.
 func (in *incoming) keepOptions(o queueargs.PublishOptions) {
 	if o.Sequence > 0 {
 		o.Producer = append(in.options.Producer[:0], o.Producer...)

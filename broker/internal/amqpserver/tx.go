@@ -30,7 +30,7 @@ type transaction struct {
 	returns     []byte // encoded basic.return frames for unroutable mandatory publishes
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
-	fansOut     bool   // a publish goes to several queues that can be relocated
+	fansOut     bool   // true if some publish is routed to more than one relocatable queue
 }
 
 // txPart holds a transaction's ops for one group.
@@ -38,8 +38,8 @@ type txPart struct {
 	buffer *groupBuffer
 	full   [][]byte // earlier ops, in chunks of txEntryBytes or a little more
 	ops    []byte
-	// quorum is the strongest ack quorum among the part's publishes. It is at least the majority if
-	// there are settlements.
+	// quorum is the strongest ack quorum among the part's publishes. If the part has settlements,
+	// the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
 }

@@ -112,7 +112,8 @@ func (e *enqueuer) follow() error {
 }
 
 // add appends a message to the pending submissions of its queues' groups. The message has one copy
-// per queue. Copies with the same group and state share one op, so the content is stored once.
+// per queue. Copies share one op if they go to the same group and have the same state, such as the
+// delivery count. Their content is then stored only once.
 func (e *enqueuer) add(m *backup.Message) error {
 	content, err := entry.ParseContent(m.Content)
 	if err != nil {

@@ -30,7 +30,7 @@ type election struct {
 	// wakeIn schedules a round of the loop; a later call replaces an earlier one.
 	wakeIn func(time.Duration) bool
 
-	// actions, mirrors and named are reusable buffers.
+	// The fields actions, mirrors and named are reusable buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
 	named   []elect.Mirror
@@ -44,15 +44,16 @@ type election struct {
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
 	changes  int
 	proposed proposedChange
-	// Both fields identify a version of raft's members and of the cluster's layout. told is the version
-	// last passed to the elector. stableAt is the latest one that needed no membership change.
+	// The fields told and stableAt each identify a version of raft's members and of the cluster's layout.
+	// The field told holds the version last passed to the elector. stableAt holds the latest version
+	// that needed no membership change.
 	told, stableAt membershipVersion
-	// votes is true once this broker's copy is a voter. Until then the copy may be far behind.
+	// The flag votes is true once this broker's copy is a voter. Until then the copy may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop last became quiescent (idle). behind counts the ticks for which this
-	// copy has lagged behind a quiescent leader.
+	// quiescentAt is when the loop last became quiescent (idle). The field behind counts the ticks for
+	// which this copy has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
 	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
@@ -103,7 +104,7 @@ func (e *election) AfterRound(ticked bool) {
 		return
 	}
 	now := e.loop.Now()
-	if e.alone { // Start a new elector: the old one would take the standalone period for a silent leader.
+	if e.alone { // Start a new elector. The old one heard nothing while the broker was standalone, and would conclude that the leader is silent.
 		e.alone = false
 		if err := e.newElector(now); err != nil {
 			e.cluster.Broker.Fail(err)

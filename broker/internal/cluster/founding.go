@@ -46,7 +46,7 @@ func initialID(names []string, copies int, name string) uint64 {
 	return max(h.Sum64()>>1, 1)
 }
 
-// withGroups extends the member list to at least the given number of queue groups. It is for new
+// withGroups adds queue groups to m until m has at least the given number. It is used for new
 // clusters and clusters created by version 0.1.0. Every broker computes the same placement.
 func withGroups(m *topology.Members, groups int) *topology.Members {
 	have := len(m.Groups) - 1

@@ -26,7 +26,7 @@ const maxName = 255
 type End struct {
 	// Connection.Properties holds the broker's server properties.
 	Connection *amqp.Connection
-	// Channel is for declarations. A pump opens channels of its own.
+	// Channel is for declarations. A pump, which passes on the messages, opens channels of its own.
 	Channel *amqp.Channel
 	URI     string // the URI that answered, without secrets
 	Vhost   string
@@ -42,7 +42,7 @@ type End struct {
 // cluster; such an end has the rights of the link's owner. A URI without a vhost names "/" for a
 // shovel, and the link's own vhost for the other kinds, as in RabbitMQ.
 //
-// The caller must close the End. Every call on the End returns at most closeTimeout after ctx has ended.
+// The caller must close the End. Once ctx has ended, every call on the End returns within closeTimeout.
 func (a *Attempt) Dial(ctx context.Context, uris []string) (*End, error) {
 	return dialAny(ctx, uris, a.dial)
 }

@@ -13,7 +13,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// This file converts messages between AMQP 0-9-1 and AMQP 1.0. The names are those that RabbitMQ uses.
+// This file converts messages between AMQP 0-9-1 and AMQP 1.0. Annotations and headers get the same
+// names as in RabbitMQ.
 const (
 	typeAnnotation  = "x-basic-type"
 	appIDAnnotation = "x-basic-app-id"
@@ -99,7 +100,7 @@ func convertBody(m *amqp10.Message, d *amqp.Delivery) {
 			d.Body = bytes.Join(m.Data, nil)
 		}
 		if value != nil || len(m.Sequence) > 0 {
-			// The library has decoded these sections, so it can encode them.
+			// The error is ignored: the library has decoded these sections, so it can also encode them.
 			d.Body, _ = (&amqp10.Message{Value: value, Sequence: m.Sequence}).MarshalBinary()
 			d.Type = encodedBodyType
 		}
@@ -234,7 +235,7 @@ var properties10 = map[string]func(*amqp10.MessageProperties, string){
 	"reply_to_group_id": func(p *amqp10.MessageProperties, s string) { p.ReplyToGroupID = &s },
 }
 
-// rewriter10 returns the function that applies the keys dest-… to each AMQP 1.0 message.
+// rewriter10 returns a function that changes each AMQP 1.0 message as the shovel's "dest-" keys say.
 func (s *shovel) rewriter10(a *Attempt) func(*amqp10.Message) {
 	hop := s.hop(a)
 	return func(m *amqp10.Message) {

@@ -13,10 +13,10 @@ const (
 	filesOfLog, filesOfPeer = 192, 32
 	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
-	// fewestByMemory is the lowest connection limit that is derived from the memory limit.
+	// fewestByMemory is a floor: a small memory limit never lowers the connection limit below it.
 	fewestByMemory = 1024
-	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open, so that the
-	// server can choose which sockets to close.
+	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open. The server
+	// thus reaches its own limit first, and can choose which sockets to close.
 	maxHTTPSockets = 272
 )
 

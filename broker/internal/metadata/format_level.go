@@ -11,8 +11,8 @@ import (
 // write: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
-// raiseFormatLevel proposes the highest format level that all brokers can read, if this broker leads
-// the topology.
+// raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
+// this broker leads the topology.
 func (r *replica) raiseFormatLevel() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
 		return

@@ -22,7 +22,7 @@ func (c *countedOrder) Propose(payload []byte) (uint64, error) {
 	return c.Consensus.Propose(payload)
 }
 
-// With a commit delay, publishes wait until that delay has passed since the last entry. They don't
+// With a commit delay, publishes wait until the last entry is as old as the delay. They don't
 // wait if they fill a batch, or if a request depends on them.
 func TestCommitDelayBatchesPublishes(t *testing.T) {
 	const many = 64 // A batch of this size doesn't wait.

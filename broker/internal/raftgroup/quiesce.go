@@ -6,8 +6,8 @@ import "time"
 // (elect.Beat) show that its leader is alive. This matters because most groups are idle, and a tick
 // costs as much as a message.
 //
-// New work rouses (wakes) the loop, which then ticks again. Urgent calls are the exception: each
-// urgent call decides for itself whether to call Rouse.
+// New work rouses (wakes) the loop, which then ticks again. Functions passed to CallUrgent are the
+// exception: each of them decides for itself whether to call Rouse.
 //
 // A roused leader may have been deposed without knowing, so it delivers nothing until a
 // ReadIndex round confirms its leadership. Such a round is faster than waiting for the commit of

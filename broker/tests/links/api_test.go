@@ -29,7 +29,7 @@ func listedAs(t *testing.T, b *broker.Broker, name, state string) (found httpapi
 
 // definedShovel returns a shovel between two queues of a vhost, as an object of a definitions file.
 func definedShovel(vhost, name string) string {
-	uri := "amqp:///" + strings.ReplaceAll(vhost, "/", "%2f") + "?heartbeat=5&connection_timeout=5000" // An export escapes the &.
+	uri := "amqp:///" + strings.ReplaceAll(vhost, "/", "%2f") + "?heartbeat=5&connection_timeout=5000" // The "&" is escaped in exported definitions.
 	return fmt.Sprintf(`{"vhost":%q,"component":"shovel","name":%q,"value":{"src-uri":%[3]q,"src-queue":"a","dest-uri":%[3]q,"dest-queue":"b"}}`, vhost, name, uri)
 }
 

@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-// deferSeed saves a setting about the first user or vhost, to be translated with the others.
+// deferSeed saves a setting about the first user or vhost. addUser translates all saved settings.
 func deferSeed(t *translator, s Setting) { t.seed = append(t.seed, s) }
 
-// remoteGuest returns a handler for a setting whose given value lets guest in from other hosts.
+// remoteGuest returns a handler for a setting. If the setting has the given value, the handler
+// allows the user guest to log in from other hosts.
 func remoteGuest(value string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		if s.Value == value && !t.has("remote-guest") {
@@ -76,7 +77,7 @@ func (t *translator) addLogin(user, password Setting) {
 	case password.Key != "":
 		t.set("admin-user", user.Value, user, "")
 		t.set("admin-password", password.Value, password, "better in a file: admin-password-file")
-	case t.installation == nil: // The password may be in a variable.
+	case t.installation == nil: // The password may be in an environment variable.
 		t.warn(user, "there is no password: "+useFile)
 	default:
 		t.set("admin-user", user.Value, user, "")

@@ -24,7 +24,7 @@ var checkCommands = []command{
 	{"check_certificate_expiration", "[--within <period>] [--unit <unit>]", "checks that no certificate expires soon", 0, 0, 0, connected, checkCertificates},
 }
 
-// quorumChecks belong to rabbitmq-queues too.
+// quorumChecks are the checks that the tool rabbitmq-queues offers too.
 var quorumChecks = []command{
 	{"check_if_node_is_quorum_critical", "", "checks that each group has a majority without this broker", 0, 0, 0, connected, checkCritical(
 		"Checking if node %s is critical for quorum of any quorum queues ...", "Node %s reported no quorum queues with minimum quorum")},
@@ -74,13 +74,14 @@ func tellBooting(ctx context.Context, x *ctl, _ []string) error {
 // problemOf runs a health check of the HTTP API. It returns why the check failed, or "".
 func (x *ctl) problemOf(ctx context.Context, check string) (string, error) {
 	err := x.api.Get(ctx, "health/checks/"+check, &object{})
-	if err != nil && ctx.Err() == nil && exit.Classify(err).Code == exit.Timeout { // The client gives status 503 this code.
+	if err != nil && ctx.Err() == nil && exit.Classify(err).Code == exit.Timeout { // HTTP status 503 is classified as exit.Timeout.
 		return err.Error(), nil
 	}
 	return "", err
 }
 
-// checkFailed returns the error of a failed check: the text, or the object for --formatter json.
+// checkFailed returns the error of a failed check. Its message is the given text, or the object o
+// with --formatter json.
 func (x *ctl) checkFailed(text string, o object) error {
 	if o["result"] = "error"; x.wantsJSON() {
 		text = encode(o)
@@ -101,8 +102,8 @@ func (x *ctl) check(ctx context.Context, check, passed string) error {
 	return x.answer(passed, object{"result": "ok"})
 }
 
-// healthCheck returns an action that runs a health check of the HTTP API. Both texts take the
-// broker's name.
+// healthCheck returns an action that runs a health check of the HTTP API. The arguments banner and
+// passed are format strings, with a %s for the broker's name.
 func healthCheck(check, banner, passed string) action {
 	return func(ctx context.Context, x *ctl, _ []string) error {
 		x.say(banner, x.broker)

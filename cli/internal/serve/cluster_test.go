@@ -231,8 +231,8 @@ func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
 	p.Stderr.WaitFor(t, "b1 did not start: exit status 2")
 }
 
-// A removed broker is not started again, whether it was running or dead at its removal. The other
-// brokers are started with the cluster as usual.
+// The command "cluster" does not start a removed broker again, whether that broker was running or
+// dead at its removal. The command starts the other brokers as usual.
 func TestAClusterContinuesWithoutARemovedBroker(t *testing.T) {
 	t.Parallel()
 	for _, dead := range []bool{false, true} {

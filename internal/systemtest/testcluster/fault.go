@@ -101,7 +101,7 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 		case <-ctx.Done():
 			return fmt.Errorf("testcluster: %s keeps running with its disk full", b.Name)
 		case <-time.After(poll):
-			for err = nil; err == nil; { // Fill the reserved space too, once the log has freed it.
+			for err = nil; err == nil; { // The log keeps a reserve of disk space. If it frees that space, fill it too.
 				_, err = f.Write(make([]byte, 4<<10))
 			}
 		}
@@ -157,7 +157,8 @@ func cut(name string, out, in Mode) Fault {
 // Outcome describes how a fault affected the clients of the other brokers.
 type Outcome struct {
 	During StandStill
-	// Mending covers the time from the repair until the failed broker's own clients make progress again.
+	// Mending covers the time that starts with the repair and ends when the failed broker's own clients
+	// make progress again.
 	Mending StandStill
 	// LastConfirm is the time from the start of the fault to the last confirm that the failed broker's
 	// own publisher got.
