@@ -40,7 +40,7 @@ func scenarioFlags(s *Scenario) []cli.Flag {
 		&cli.BoolFlag{Name: "transient", DefaultText: text, Usage: "publish without delivery mode 2"},
 		&cli.Float64Flag{
 			Name: "rate", Value: s.Rate, DefaultText: text,
-			Usage: "messages per second over all publishers, or 0 for as fast as the window allows; latencies count from each message's scheduled time",
+			Usage: "messages per second over all publishers, or 0 for as fast as the window allows; latency is measured from each message's scheduled time",
 		},
 		duration("warm-up", s.WarmUp, "time before measuring begins"),
 		duration("duration", s.Duration, "time to measure"),

@@ -38,16 +38,16 @@ type simBroker struct {
 	directories []string
 	disk        *simDisk
 	members     *topology.Members // the members known to the broker's last process; nil before format level 1
-	// founder is true for an initial member. joins is true for a broker that joins the running
-	// cluster. asks is true while that broker's join request is pending.
+	// The flag "founder" marks an initial member, and "joins" marks a broker that joins the running
+	// cluster. The flag "asks" is set while that broker's join request is pending.
 	founder, joins, asks bool
 	promises             *cluster.Promises
 	process              *simProcess // nil while the broker is down
 	// upgraded is true if the broker can read formats that the previous release can't.
 	upgraded bool
-	// disturbed is when this broker was last lost, paused or cut off. Such an event lets other brokers
-	// reassign this broker's deliveries. bumpy is when a link last lost a message. Such a
-	// loss must be harmless unless the leader changes.
+	// The field "disturbed" is when this broker was last lost, paused or cut off. Such an event lets other
+	// brokers reassign this broker's deliveries. The field "bumpy" is when a link last lost a message.
+	// Such a loss must be harmless unless the leader changes.
 	disturbed, bumpy time.Duration
 }
 

@@ -30,8 +30,8 @@ type settlements struct {
 		closed bool
 	}
 
-	// The goroutine settlements.run owns these two fields. low is the tag up to which all tags are
-	// settled. ahead holds the higher tags that are settled too.
+	// The goroutine settlements.run owns these two fields. All tags up to and including s.low are
+	// settled. The higher tags that are settled too are in s.ahead.
 	low   uint64
 	ahead runs
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Forget writes a checkpoint file at index 0 that holds no state. The file records a "replacement": a
-// note that the group's earlier records, from index 0 on, are no longer valid (see that type). The
-// group may later reuse the same indexes and terms, so this replacement is the only sign that the
-// earlier records no longer belong to the group. Therefore:
+// Forget writes a checkpoint file at index 0 that holds no state. The file records a "replacement"
+// (see the type replacement): a note that the group's earlier records, from index 0 on, are no longer
+// valid. The group may later reuse the same indexes and terms, so this replacement is the only sign
+// that the earlier records no longer belong to the group. Therefore:
 //   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
 //     one, because its removal can fail or be undone by a power failure. In that case, the file that
 //     records the more recent Forget counts as newer, regardless of the two files' log positions.
 //   - The file that Forget wrote stays until the group has another checkpoint. Until then, a hard
-//     state alone does not make the group count as existing, because that hard state may be an old
-//     one that compaction has copied.
+//     state alone does not make the group count as existing, because it may be an old hard state
+//     that compaction has copied.
 
 // Forget deletes a group's entries and checkpoints, leaving its log empty. The hard state keeps its
 // term and vote; its commit index becomes 0. Afterwards the group may start again like any new mirror:

@@ -31,7 +31,7 @@ type Backlogged struct {
 	Redelivered bool
 	// Dropped is set if the message is only waiting to be dead-lettered.
 	Dropped bool
-	// Expires is set if the message expires. Left is its remaining time to live.
+	// Expires is set if the message expires. The field Left then holds the remaining time to live.
 	Expires bool
 	Left    time.Duration
 }

@@ -49,12 +49,12 @@ const (
 	DeleteEmpty Kind = 18
 	// UserProducerSequence is a ProducerSequence that also carries the producer's user.
 	UserProducerSequence Kind = 19
-	// Restored precedes an enqueue: the message comes from a backup. Batch.NextOp returns both as
-	// one Op with the enqueue's kind.
+	// A Restored op precedes an enqueue, and says that the message comes from a backup. Batch.NextOp
+	// returns both as one Op with the enqueue's kind.
 	Restored Kind = 20
-	// Adopt creates a queue that is relocated to this group from another group. Relocated precedes the
-	// enqueue of each of the queue's messages, in the same way as Restored. Arrived records that all
-	// messages have reached this group. See arrival.go.
+	// An Adopt op creates a queue that is relocated to this group from another group. A Relocated op
+	// precedes the enqueue of each of the queue's messages, as a Restored op does. An Arrived op records
+	// that all messages have reached this group. See arrival.go.
 	Adopt     Kind = 21
 	Relocated Kind = 22
 	Arrived   Kind = 23
@@ -82,8 +82,8 @@ func (k Kind) String() string {
 	return "invalid"
 }
 
-// AppendBatch appends the head of a batch whose submissions follow. now is the
-// leader's time in Unix nanoseconds.
+// AppendBatch appends the head of a batch; the caller then appends the submissions. The argument
+// "now" is the leader's time in Unix nanoseconds.
 func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
 }
@@ -194,8 +194,8 @@ func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []ent
 	return appendRanges(dst, except)
 }
 
-// AppendReserve appends an op that allows deliveries up to the given id, even of future messages.
-// The high-water mark never decreases.
+// AppendReserve appends an op that allows deliveries up to the given id, even if those messages are
+// not enqueued yet. This limit, the high-water mark, never decreases.
 func AppendReserve(dst []byte, q entry.QueueID, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(appendOp(dst, Reserve, q), uint64(upto))
 }

@@ -21,8 +21,8 @@ type Consumer struct {
 	Exclusive    bool
 	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
 	MaxUnwritten uint32 // limit on deliveries that wait for Dispatcher.Credit, or 0 for none
-	Priority     int32  // higher is served first
-	Precedence   uint64 // from an earlier leader's Dispatcher.Precedence; 0 for a new consumer
+	Priority     int32  // consumers with a higher priority are served first
+	Precedence   uint64 // the value that Dispatcher.Precedence returned on an earlier leader; 0 for a new consumer
 }
 
 // consumer is a Consumer and its delivery state. Messages fetched with Dispatcher.Get belong to a
@@ -43,8 +43,8 @@ type consumer struct {
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
-	// list is where the consumer waits: its priority's list in dispatchQueue.serviceQueue, or
-	// channel.waiting. It is nil while the consumer's own limits allow no delivery.
+	// list points to the list in which the consumer waits: either channel.waiting, or the list for its
+	// priority in dispatchQueue.serviceQueue. It is nil while the consumer's own limits allow no delivery.
 	list       *consumerList
 	prev, next *consumer
 }
@@ -170,7 +170,7 @@ type dispatchQueue struct {
 	newExpiring bool  // the queue is listed in Dispatcher.newExpiring
 
 	// For a queue of limited length:
-	unackedSizes     table[uint32] // 1 + the body size of each message that has an owner; used only with a byte limit
+	unackedSizes     table[uint32] // for each message that has an owner, its body size plus 1; used only with a byte limit
 	unackedBytes     uint64        // the total body size of those messages
 	overLength       bool          // the queue is listed in Dispatcher.overLength
 	unackedChanged   bool          // the queue is listed in Dispatcher.unackedChanged

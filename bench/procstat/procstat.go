@@ -67,7 +67,7 @@ func Of(pids ...int) (Usage, error) {
 func processChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		// The error is not wrapped, because callers would then conclude that a process has exited.
+		// Don't wrap the error: callers would take the wrapped error to mean that a process has exited.
 		return nil, fmt.Errorf("procstat: process usage needs Linux's /proc: %v", err)
 	}
 	children := make(map[int][]int)

@@ -44,7 +44,7 @@ type Handler interface {
 	// missing at this point in the stream. It runs on the goroutine that calls Message.
 	LinkReset(c Class, from string)
 	// LinkBroken reports that messages already passed to SendLink for the peer may have been lost. The
-	// loss may affect all messages from some point on.
+	// loss may begin at any point in the stream, and include all later messages.
 	LinkBroken(c Class, to string)
 	// LinkWritable reports that half of a link's window is free again, after the link refused a
 	// message with ErrFull.

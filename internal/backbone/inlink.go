@@ -15,7 +15,7 @@ type inLink struct {
 	broken        bool   // a number was skipped: later frames are ignored
 	received      uint64 // payload bytes received
 	ackedReceived uint64 // the count of received bytes that the last ack reported
-	consumed      int64  // cost consumed; it starts at minus the unconsumed cost of earlier generations
+	consumed      int64  // total cost consumed; starts negative, by the cost that earlier generations left unconsumed
 	ackedConsumed int64  // the consumed cost that the last ack reported
 	partial       []byte // an incomplete message of several frames. Invariant: len < cap == its total size
 
@@ -63,8 +63,8 @@ func (in *incoming) open(from uint8, epoch uint64, generation uint32) {
 	}
 }
 
-// begin starts a generation. The sender gets no credit for a message of an earlier generation until
-// the owner has consumed that message.
+// begin starts a generation. A message of an earlier generation still counts against the sender's
+// window until the backbone's owner has consumed that message.
 func (l *inLink) begin(epoch uint64, generation uint32) {
 	*l = inLink{
 		epoch: epoch, generation: generation, next: 1, consumed: -l.unconsumed,

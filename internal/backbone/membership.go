@@ -44,7 +44,7 @@ const (
 type membership struct {
 	b        *Backbone
 	events   chan event
-	leave    chan chan struct{} // each channel sent here is closed once all live peers have acked this broker's planned stop
+	leave    chan chan struct{} // requests a planned stop; the channel in the request is closed once all live peers have acked the stop
 	removals chan removal
 	stop     chan struct{}
 	done     chan struct{}
@@ -121,9 +121,10 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy is called while this broker is starved of CPU. The longer timeouts for a busy machine
-// apply after two pauses of this process, so markBusy pretends that two have just happened. Those timeouts are
-// needed because other threads may wait long for a processor even while the ticks are nearly on time.
+// markBusy is called while this broker is starved of CPU. A starved broker needs the longer timeouts
+// for a busy machine, because other threads may wait long for a processor even while the ticks are
+// nearly on time. Those timeouts apply only after this process has paused twice, so markBusy pretends
+// that two pauses have just happened.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
 		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
@@ -229,8 +230,8 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	return interval
 }
 
-// checkLinks marks a peer as down while at least one class has a dead link to it, even though the
-// peer's hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
+// checkLinks marks a peer as down if its link in any traffic class is dead, even though the peer's
+// hellos arrive. If the peer stayed up, users of that class would wait forever. The peer may
 // not have noticed the dead link, so this broker still accepts the peer's messages. This broker also
 // keeps trying to open the links.
 func (m *membership) checkLinks(n uint8, now time.Time) {
@@ -273,8 +274,8 @@ func (m *membership) beatAll() {
 	}
 }
 
-// hello sends a hello to one peer, and attaches the given payload if the peer is up. Each peer gets
-// a separate publish, so that the embedded server can report "no responders" immediately.
+// hello sends a hello to one peer, and attaches the given payload if the peer is up. Each hello is a
+// separate NATS publish, so that the embedded NATS server can report "no responders" immediately.
 func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {
 		return

@@ -38,7 +38,7 @@ func TestUsersAreToldWhichGoTheyNeed(t *testing.T) {
 	} {
 		out, err := exec.CommandContext(t.Context(), "make", "-n", "-C", root, c.target, "GO="+c.command).CombinedOutput()
 		if (err != nil) != c.refused || strings.Contains(string(out), "needs "+needed) != c.refused {
-			t.Errorf("make %s with GO=%q returned %v (a refusal that names %s is expected: %t)\n%s", c.target, c.command, err, needed, c.refused, out)
+			t.Errorf("make %s with GO=%q returned %v (should make refuse and ask for %s? %t)\n%s", c.target, c.command, err, needed, c.refused, out)
 		}
 	}
 }

@@ -64,7 +64,7 @@ type execution struct {
 	api  API
 	out  strings.Builder
 	file []byte
-	// rescued is printed although the command fails.
+	// rescued holds output that is printed even though the command fails.
 	rescued string
 }
 
@@ -305,7 +305,7 @@ func (x *execution) definitions(verb string, args []string) (err error) {
 		return err
 	}
 	_, err = x.send(http.MethodPost, path, x.Input)
-	// Scripts may match this line, so the host and the file keep the swapped places that they have in v1.
+	// This line has the host and the file the wrong way round, as in v1, because scripts may match it.
 	x.say(`Uploaded definitions from "` + host + `" to ` + args[0] + ".")
 	return err
 }

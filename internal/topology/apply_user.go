@@ -17,7 +17,7 @@ func (o putUser) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: Refused, Name: o.user.Name}
 	}
 	s.access++
-	// Readers may still hold the old user, so replace it instead of modifying it.
+	// Readers may still hold a pointer to the old user record, so replace the record instead of modifying it.
 	u := &user{User: o.user, permissions: make(map[string]*permission)}
 	if s.formatLevel >= SessionEpochLevel {
 		u.sessionEpoch = s.applied

@@ -67,10 +67,10 @@ func CheckJoin(listens string, join []string) error {
 	return nil
 }
 
-// MayLeadTo reports whether connections to a founder's configured address may still arrive at the
-// founder's listener, through DNS or through NAT from another network. A founder is one of the
-// cluster's initial brokers. A broker that joined later needs no such check, because it registered
-// its listener's own address.
+// MayLeadTo takes the configured address of a founder, which is one of the cluster's initial brokers.
+// It reports whether connections to that address may still arrive at the founder's listener, through
+// DNS or through NAT from another network. A broker that joined later needs no such check, because it
+// registered the address on which it actually listens.
 func MayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !IsWildcard(listens) {

@@ -73,10 +73,10 @@ func (s *Server) Answer(text []byte) (found []byte) {
 type inquiry struct {
 	method string // GET if empty
 	path   string
-	// If named is set, each target broker's name is appended to the path.
+	// If inquiry.named is set, each target broker's name is appended to the path.
 	named bool
 	to    []string
-	// If all is set, the request is sent even to brokers that timed out recently.
+	// If inquiry.all is set, the request is sent even to brokers that timed out recently.
 	all  bool
 	body json.RawMessage
 	time time.Duration // timeout; 0 means othersTime

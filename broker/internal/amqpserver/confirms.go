@@ -16,7 +16,7 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.tally.flush(ch.conn) // The statistics count earlier publishes as sent without confirms.
+	ch.conn.tally.flush(ch.conn) // Flush first, so that the statistics count earlier publishes as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	ch.replyUnless(m.NoWait, &amqp.ConfirmSelectOk{})
 	return nil
@@ -34,9 +34,9 @@ type confirms struct {
 	published atomic.Uint64
 	listed    bool // whether this struct is in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// total counts all tags passed to markConfirmed. confirmed omits the nacked tags.
+	// confirms.total counts all tags passed to markConfirmed. confirms.confirmed omits the nacked tags.
 	total, confirmed uint64
-	// low is the tag up to which all confirms were sent, inclusive.
+	// All confirms up to and including the tag confirms.low have been sent.
 	low uint64
 	// words has a bit for each tag above confirms.low. A bit is set once the tag's confirm was sent.
 	// words[0] starts at the tag confirms.base*64. The slice is empty while publishes are confirmed in
@@ -199,8 +199,9 @@ func refusals(results []queue.OpResult) bool {
 }
 
 // refuseOrphans returns the results with a refusal for each publish whose queues were all deleted. A
-// queue leaves its group before it leaves the topology, so such a publish still has a route and is not
-// returned. Other clients get an ack, as in RabbitMQ; a link would then ack a lost message at its source.
+// queue leaves its group before it leaves the topology, so such a publish still has a route and causes
+// no basic.return. Ordinary clients get an ack for it, as in RabbitMQ. A link (such as a shovel) needs
+// a refusal instead, because after an ack the link would ack the lost message at its source.
 // A publish to several groups is refused once the last of those groups has reported no queue.
 func (o *outbox) refuseOrphans(ranges []confirmRange, results []queue.OpResult) []queue.OpResult {
 	o.mu.Lock()

@@ -6,8 +6,8 @@ import "time"
 // value allows for the time that a status message spends in transit.
 const maxClockDifference = 10 * time.Second
 
-// compareClocks warns if another broker's wall clock differs from the local one. sent is the time at
-// which that broker sent its status, in Unix milliseconds, or 0 if that broker runs version 0.1.0.
+// compareClocks warns if another broker's wall clock differs from the local one. The last argument is
+// when that broker sent its status, in Unix milliseconds, or 0 if that broker runs version 0.1.0.
 // Clock skew makes logs and alarms hard to follow. Skew affects message expiry only when the cluster
 // restarts after all brokers were stopped.
 func (c *Cluster) compareClocks(from string, sent int64) {

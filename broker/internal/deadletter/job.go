@@ -23,7 +23,7 @@ type Job struct {
 
 	cancelled atomic.Bool
 
-	// record is the queue's record in the topology, and rest lists the messages that are not yet
+	// Job.record is the queue's record in the topology. Job.rest lists the messages that are not yet
 	// submitted. The worker's goroutine owns both fields.
 	record *topology.Queue
 	rest   []entry.Range

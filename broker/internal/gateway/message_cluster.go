@@ -33,8 +33,8 @@ func (m *Message) Applied() Applied {
 	return a
 }
 
-// NewWiped tells the receiver that the receiver's data is lost. incarnation is the one that the
-// receiver runs as. Below format level 1, the encoded member list is empty.
+// NewWiped tells the receiver that the receiver's data is lost. The first argument is the receiver's
+// current incarnation. Below format level 1, the encoded member list is empty.
 func NewWiped(incarnation uint64, copies, groups int, members []byte) *Message {
 	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(copies), m: uint64(groups), data: members}
 }

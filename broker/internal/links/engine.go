@@ -14,15 +14,15 @@ import (
 const (
 	// roundInterval is the longest time between two rounds while the cluster has links.
 	roundInterval = 500 * time.Millisecond
-	// roundPause is the shortest time between two rounds, so that a stream of changes shares rounds.
+	// roundPause is the shortest time between two rounds, so that one round handles a burst of changes.
 	roundPause = 10 * time.Millisecond
-	// pausePerPlan makes the pause this many times as long as the round's plans took. A plan holds the
-	// topology's read lock, and its cost grows with the number of links. Without the longer pause, a
-	// stream of new federated queues would keep the lock busy.
+	// pausePerPlan lengthens the pause after a round to this multiple of the time that the round spent
+	// in Plan. Plan holds the topology's read lock, and its cost grows with the number of links. Without
+	// the longer pause, a stream of new federated queues would keep the lock busy.
 	pausePerPlan = 9
 	// requestTimeout limits each request to the topology's leader.
 	requestTimeout = 3 * time.Second
-	// startGrace is how long a starting broker keeps its links before it serves clients.
+	// startGrace is how long a starting broker may keep its links while it does not serve clients yet.
 	startGrace = 3 * time.Second
 	// maxChanges limits the assignments that one commit changes.
 	maxChanges = 1000
@@ -56,13 +56,13 @@ type Engine struct {
 	// cleanUps holds the goroutines of cleanUpAfter.
 	cleanUps sync.WaitGroup
 
-	// The engine's goroutine owns these fields. After its end, HandOver owns them.
+	// The engine's goroutine owns these fields. After that goroutine has ended, HandOver owns them.
 	lease  lease
 	leader leader
 	// graceEnds is when startGrace ends. It is zero once the broker has served clients.
 	graceEnds time.Time
-	// released holds the assignments that this broker has asked to delete, by number. Their links
-	// must not start again: a request that has timed out may still be applied.
+	// released maps a link to the number of an assignment that this broker has asked to delete. Such a
+	// link must not start again, because a delete request that has timed out may still be applied.
 	released map[topology.LinkID]uint64
 
 	// Only the engine's goroutine changes the runners, so it reads them without the lock.
@@ -156,7 +156,7 @@ func (e *Engine) round(ctx context.Context) (busy bool) {
 	if e.stopOthers(ctx, v, own); len(own) > 0 {
 		e.lease.keep(ctx)
 		held := e.lease.valid()
-		v = e.views.current() // Read the topology after the lease, because a new lease updates the topology.
+		v = e.views.current() // Read the topology again, because acquiring a lease brings the local topology up to date.
 		own = e.own(v, serves)
 		if e.stopOthers(ctx, v, own); held {
 			e.startMissing(v, own)
@@ -225,7 +225,7 @@ func (e *Engine) wakeUp() {
 }
 
 // appendReleases appends the ops that give back the links that this broker has stopped. It also tells
-// the leader whether this broker takes links.
+// the leader whether this broker accepts assignments of links.
 func (e *Engine) appendReleases(ops []byte, v *view, serves bool) []byte {
 	if withdrawn := slices.Contains(v.withdrawn, e.config.Name); withdrawn == serves && (serves || len(v.wanted) > 0) {
 		ops = topology.AppendWithdrawBroker(ops, e.config.Name, !serves)

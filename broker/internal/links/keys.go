@@ -10,8 +10,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// keyReader reads the keys of a JSON object. It remembers the first problem, and removes each key that
-// it has read, so that the unknown keys remain. A problem never quotes a value, which may hold a secret.
+// keyReader reads the keys of a JSON object, and removes each key that it has read, so that only the
+// unknown keys remain. It remembers a description of the first problem. That description never quotes
+// a value, because a value may hold a secret.
 type keyReader struct {
 	object  map[string]any
 	problem string
@@ -30,8 +31,8 @@ func (k *keyReader) fail(format string, args ...any) {
 	}
 }
 
-// take returns the first of the keys that is present, with its value. The later names are older names of
-// the same key.
+// take removes a key that may have several names: the current name, followed by legacy names. It
+// returns the first of those names that is present, with its value.
 func (k *keyReader) take(names ...string) (name string, value any, ok bool) {
 	for _, candidate := range names {
 		if v, present := k.object[candidate]; present && !ok {
@@ -92,7 +93,7 @@ func (k *keyReader) flag(names ...string) bool {
 	return set
 }
 
-// whole returns a whole number from 0 to most.
+// whole returns a whole number in the range [0, most].
 func (k *keyReader) whole(most int64, names ...string) (n int64, ok bool) {
 	name, value, ok := k.take(names...)
 	number, _ := value.(json.Number)
@@ -120,7 +121,8 @@ func (k *keyReader) finishNested(name string, inner *keyReader) {
 	}
 }
 
-// texts returns an object whose values are strings. If known is not nil, it selects the names to keep.
+// texts returns an object whose values are strings. If the function known is not nil, texts keeps only
+// the names that the function accepts.
 func (k *keyReader) texts(key string, known func(name string) bool) map[string]string {
 	_, inner := k.nested(key)
 	texts := map[string]string{}
@@ -165,8 +167,8 @@ func (k *keyReader) field(key string, value any) any {
 	return value
 }
 
-// finish returns the first problem. An unknown key comes first, because a misspelled key often explains
-// the other problems.
+// finish returns the first problem. If there are unknown keys, it reports those instead, because a
+// misspelled key often explains the other problems.
 func (k *keyReader) finish() (problem string) {
 	if len(k.object) > 0 {
 		unknown := slices.Sorted(maps.Keys(k.object))

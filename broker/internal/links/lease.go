@@ -14,14 +14,14 @@ const (
 	renewEvery = 2 * time.Second
 )
 
-// errNoLease is the cause with which the attempts end when the lease expires.
+// errNoLease is the cause with which the links' current runs (attempts) end when the lease expires.
 var errNoLease = errors.New("the link's broker has no contact with a majority of the brokers")
 
 // lease is this broker's permission to run its links. Only the engine's goroutine uses it.
 type lease struct {
 	replica Replica
-	// held is the parent of all attempts' contexts. A timer cancels it, so the links stop on time
-	// even while the engine waits for a commit. It is nil without a lease.
+	// held is the context from which the contexts of all attempts derive. It is nil without a lease. A
+	// timer cancels it, so the links stop on time even while the engine waits for a commit.
 	held    context.Context
 	cancel  context.CancelCauseFunc
 	timer   *time.Timer

@@ -41,7 +41,7 @@ func TestExactlyOnceNeedsBothEndsAndConfirms(t *testing.T) {
 			want[producerHeader], want[sequenceHeader] = o.producer, int64(2)
 		}
 		if asks := o.consumerArguments(nil) != nil; o.active != c.want || asks != c.want || !maps.Equal(headers, want) {
-			t.Errorf("%s: exactly once is %v, asks for identities: %v, headers %v; want %v and %v", c.name, o.active, asks, headers, c.want, want)
+			t.Errorf("%s: exactly-once active = %v, asks for identities = %v, headers = %v; want both flags to be %v, and the headers %v", c.name, o.active, asks, headers, c.want, want)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestDifferentIdentitiesGetDifferentStamps(t *testing.T) {
 		s := first.take(amqp.Table{entry.IdentityKey: id.Append(nil)})
 		again := newOnce(new(Attempt), server, server, true).take(amqp.Table{entry.IdentityKey: id.Append(nil)})
 		if seen[s] || s != again || s.sequence < 1 || s.sequence > idsPerProducer {
-			t.Errorf("%+v has the stamp %v, and %v in another attempt; want one new stamp inside the window", id, s, again)
+			t.Errorf("identity %+v got the stamp %v in one attempt and %v in another; want equal stamps that no other identity has, with a sequence inside the producer's window", id, s, again)
 		}
 		seen[s] = true
 	}

@@ -12,7 +12,7 @@ import (
 // RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is MirrorMQ's version.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
-	// prefixes has a metric name prefix for each scope that the path serves.
+	// The map prefixes gives the prefix of the metric names for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -20,7 +20,7 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 			s.endpoint = endpoint
 			registry := prometheus.NewRegistry()
 			registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
-			// The dashboards query histogram bounds as OpenMetrics formats them, so enable that format.
+			// The dashboards' queries write histogram bounds in the OpenMetrics format, so enable that format.
 			promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
 		})
 	}
@@ -32,8 +32,8 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 	return mux
 }
 
-// collectRabbitMQ sends the metrics of one endpoint. selected lists the requested families, and
-// matters only for /metrics/detailed.
+// collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested families,
+// and matters only for /metrics/detailed.
 func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
 	for _, f := range table {
 		prefix := prefixes[f.scope]

@@ -81,8 +81,9 @@ func (s *snapshot) limitQueues(limit int) {
 	s.queues = func() []queue { return all[:min(len(all), limit)] }
 }
 
-// linksWithSeries returns the links that get their own series. Moves get none, because each move has a
-// new name. Above maxLinkSeries, the links that are down take precedence.
+// linksWithSeries returns the links that get their own series. Links of kind LinkMove get none,
+// because each move has a new name. If there are more than maxLinkSeries links, those that are down
+// take precedence.
 func (s *snapshot) linksWithSeries() []link {
 	list := slices.DeleteFunc(slices.Clone(s.links()), func(l link) bool { return l.Kind == httpapi.LinkMove })
 	slices.SortFunc(list, func(a, b link) int { return cmp.Or(cmp.Compare(boolean(b.Down()), boolean(a.Down())), a.Compare(&b)) })

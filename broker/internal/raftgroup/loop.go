@@ -71,7 +71,7 @@ type Loop struct {
 
 	term       uint64    // the term in which this broker leads, or 0
 	err        error     // why the loop has ended
-	lastRound  time.Time // when the loop was last known to run
+	lastRound  time.Time // the last time at which the loop is known to have been running
 	barrier    *Submission
 	reads      reads
 	quiescence quiescence

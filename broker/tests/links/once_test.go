@@ -25,7 +25,7 @@ type onceRig struct {
 	// These are the source's settings for its next start.
 	address, data, fsync string
 	destinationData      string
-	owner                string // the credentials that put the shovel; "" for guest
+	owner                string // the credentials with which shovelTo creates or changes the shovel; "" for guest
 	wire                 *testcluster.Wire
 }
 
@@ -137,8 +137,8 @@ func TestMessagesWithLostAcksArriveOnce(t *testing.T) {
 	}
 }
 
-// In each case the source gives the ids of the messages a and b to the messages c and d, or the link
-// must pass a and b again.
+// In each case, one of two things happens: the source reuses the ids of the messages "a" and "b" for
+// the messages "c" and "d", or the link must pass "a" and "b" on a second time.
 func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -212,8 +212,8 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 	}
 }
 
-// partialRig has the queues "out" and "full" in different groups. Both are bound to amq.fanout, and
-// "full" refuses messages until its filler is taken.
+// partialRig has the queues "out" and "full" in different groups. Both are bound to amq.fanout. The
+// queue "full" holds one message, the filler, and refuses other messages until the filler is taken.
 func partialRig(t *testing.T) (*onceRig, bt.Client) {
 	r := newOnceRig(t, "always")
 	out := bt.NewClient(t, r.destination)
@@ -229,7 +229,7 @@ func partialRig(t *testing.T) (*onceRig, bt.Client) {
 }
 
 // moves lists the queues that change their group between two attempts. In each case, the queue "full"
-// meets the record that the message left in the first group of "out".
+// moves into the original group of "out". That group already has a record of the message.
 var moves = []string{"full", "full out"}
 
 // moveAndMakeRoom relocates the queues of a partialRig, and takes the filler.
@@ -333,7 +333,8 @@ func TestAMessagesOwnHeadersCauseNoLoss(t *testing.T) {
 	}
 }
 
-// The brokers read a message from the leader's memory, from a mirror's copy, and without a copy.
+// The three brokers read a message in different ways: from the leader's memory, from a mirror's copy,
+// and as a broker that has no copy of the queue.
 func TestEveryBrokerTellsTheSameIdentity(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Copies, c.Fsync = 2, "always" })

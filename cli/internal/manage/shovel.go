@@ -32,7 +32,7 @@ func ShovelCommand() *cli.Command {
 			Action: listAction(shovelList),
 		}, {
 			Name: "restart", Usage: "make a shovel connect again, or start a stopped shovel", ArgsUsage: "NAME",
-			Description: `If the shovel has no owner, only an administrator can start it, and becomes its owner.
+			Description: `If the shovel has no owner, only an administrator can start it. That administrator becomes the owner.
 
 Examples:
    mirrormq shovel restart to-north`,
@@ -171,7 +171,7 @@ func awaitShovel(c *cli.Context, a *api.Client, before httpapi.Link) (httpapi.Li
 func reportStart(c *cli.Context, a *api.Client, before httpapi.Link, did string) error {
 	l, err := awaitShovel(c, a, before)
 	switch {
-	case err != nil: // With another exit code, the command would repeat its change at the next broker.
+	case err != nil: // Use exit.Failure: after exit.Connect, the command would repeat its change at the next broker.
 		return exit.Errorf(exit.Failure, "see mirrormq shovel list", "shovel %q %s, but its state is unknown: %v", l.Name, did, err)
 	case c.Duration("wait") <= 0:
 		return ui.Report(c, l, "shovel %q %s", l.Name, did)

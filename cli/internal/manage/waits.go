@@ -22,8 +22,8 @@ func waits(v *httpapi.Cluster) []string {
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
-// rebalancingWaits describes what blocks a group from moving between brokers. It returns "" if the group
-// is not moving.
+// rebalancingWaits describes the obstacle to a group's move between brokers. It returns "" if the
+// group is not moving.
 func rebalancingWaits(v *httpapi.Cluster, g *httpapi.ClusterGroup) string {
 	down := brokersWhere(v, func(b *httpapi.Broker) bool { return !b.Running && slices.Contains(g.Members, b.Name) })
 	if v.RebalancesLeft > 0 && 2*len(down) >= len(g.Members) && (g.Leader == "" || slices.Contains(down, g.Leader)) {

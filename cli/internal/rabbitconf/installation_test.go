@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// files maps names to contents. A name in capitals is a variable, and a name that begins with two
-// dashes is a given flag.
+// files maps file names to contents. A name in capitals stands for an environment variable, and a
+// name that begins with two dashes stands for a flag that the user has set.
 type files map[string]string
 
 // describe translates an installation. It returns a line for each flag, omitted setting and error.

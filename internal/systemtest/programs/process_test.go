@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// patience limits each wait. It includes compiling a program on a busy machine.
+// patience limits each wait. It leaves time for compiling a program on a busy machine.
 const patience = 90 * time.Second
 
 // process is a running program.
@@ -35,11 +35,11 @@ func startProcess(t *testing.T, dir, script, url string) *process {
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, p, p
 	cmd.Env = append(cmd.Environ(), "AMQP_URL="+url)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // go run starts the program as its child.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A process group is needed, because "go run" starts the program as a child.
 	must(t, cmd.Start())
 	go func() {
 		defer close(p.ended)
-		_ = cmd.Wait() // The programs never end without an error.
+		_ = cmd.Wait() // Ignore the error, because these programs always end with one.
 	}()
 	p.stop = sync.OnceFunc(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // The program may have ended already.

@@ -9,7 +9,7 @@ import (
 // call is a line of calls.txt.
 type call struct {
 	line  string
-	short bool // the short form makes this call too
+	short bool // the short form of the test makes this call too
 }
 
 // linesOf returns the lines of a file, without the empty ones.
@@ -28,7 +28,7 @@ func readCalls(t *testing.T) (calls []call) {
 	return calls
 }
 
-// readDifferences returns the parts that differ, such as "exit,out", by call.
+// readDifferences maps each call to the parts of its result that differ, such as "exit,out".
 func readDifferences(t *testing.T) map[string]string {
 	differences := make(map[string]string)
 	for _, line := range linesOf(t, "differences.txt") {

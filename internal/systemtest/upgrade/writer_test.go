@@ -53,7 +53,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
 		w.fill("first")
-		w.stop(2) // This broker's clients hold messages. The other two brokers form a majority and requeue those messages.
+		w.stop(2) // This broker's clients hold unacked messages. The other two brokers form a majority and requeue those messages.
 		w.stop(0, 1)
 		w.start()
 		w.replace(2) // This broker gets checkpoints, because the other brokers have deleted their oldest log entries.
@@ -82,7 +82,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("small", func(t *testing.T) {
 		w := newWriter(t, 1)
 		w.fillSmall("first")
-		w.stop(0) // The first half ends up in checkpoints, and the second half stays in the log.
+		w.stop(0) // The data written so far ends up in checkpoints. The data written next stays in the log.
 		w.start()
 		w.fillSmall("second")
 		w.agree()
@@ -313,7 +313,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected returns the state of all queues at the time w.ended.Add(soon). The result changed holds
+// expected returns the state of all queues at the time w.ended.Add(soon). Its second result holds
 // the state at the time w.ended.Add(later), but only for the queues that change in between.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
