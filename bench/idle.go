@@ -86,8 +86,8 @@ func openIdle(ctx context.Context, url string, channels int) (*amqp.Connection, 
 }
 
 // measureIdle measures idle brokers: first without clients, then with the scenario's connections and
-// queues. The clients only keep their connections alive, which amqp091-go does with a heartbeat
-// every 10 s.
+// queues. The clients do nothing except keep their connections alive. For that, amqp091-go sends a
+// heartbeat every 10 s.
 func (r *run) measureIdle(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{
 		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1,

@@ -85,7 +85,7 @@ func (r *run) queueName(worker int) string {
 	return fmt.Sprintf("mirrormq-bench-%x-%d", r.id, worker%r.Queues)
 }
 
-// route returns the route of the given publisher. run.source does the same for a consumer.
+// route returns the route of the given publisher. For a consumer's route, see the method run.source.
 func (r *run) route(id int) driver.Route {
 	if r.FanOut {
 		return driver.Route{Exchange: r.topology().Exchange}

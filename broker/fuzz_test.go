@@ -46,9 +46,9 @@ func wrapped(input []byte) (out []byte) {
 	return out
 }
 
-// FuzzConnection sends arbitrary bytes in one of three modes: from the start of the connection, after
-// opening channel 1, or after opening channel 1 and wrapped in frames. The connection must end when
-// the client leaves, and the next client must be served.
+// FuzzConnection sends arbitrary bytes in one of three modes. Mode 0 sends them from the start of the
+// connection. Mode 1 opens channel 1 first. Mode 2 opens channel 1 too, and wraps the bytes in frames.
+// The connection must end when the client leaves, and the next client must be served.
 func FuzzConnection(f *testing.F) {
 	b := broker.StartInMemory(f, 2)
 	server := amqpserver.New(b.Metadata(), testFrontConfig(b))

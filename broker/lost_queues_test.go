@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. A publish to
-// both that queue and a durable one was nacked.
+// Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. Also, a message
+// that was routed to both that queue and a durable queue was nacked.
 func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 	t.Parallel()
 	for _, victim := range []string{"b1", "b2"} {

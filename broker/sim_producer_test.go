@@ -29,8 +29,8 @@ type simProducer struct {
 	unconfirmed []simNumbered
 }
 
-// user returns the producer's user name. In half of the runs the name is empty, because brokers below
-// format level 1 record no user.
+// user returns the producer's user name. In half of the runs the name is empty, to mimic brokers
+// below format level 1, which record no user.
 func (c *simProducer) user() string {
 	if c.s.seed%2 == 0 {
 		return ""

@@ -113,8 +113,9 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted updates the model with the message ids that the new group knows. No client publishes during
-// a relocation, but dead letters that were held back arrive at once if the relocation is cancelled.
+// adopted updates the model with the message ids that the new group knows. It checks that the number
+// of published messages is unchanged, because no client publishes during a relocation. The check skips
+// the dead-letter queue: dead letters that were held back arrive at once if the relocation is cancelled.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
@@ -154,7 +155,8 @@ func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	m.s.counts.carried++
 	old.carried = true
 	next := *old
-	// A paused broker's client may still settle the message after another client has received it.
+	// Keep the holds that are still valid. A paused broker's client may still settle the message after
+	// another client has received it.
 	next.holds = slices.DeleteFunc(slices.Clone(old.holds), func(h simHold) bool { return h.by.closed || h.by.disturbed(h.at) })
 	next.at, next.carried, next.gone, next.settled = at, false, false, false
 	if next.time = m.groups[at.group].time; op.Kind == queue.EnqueueExpiring { // The message keeps its age.

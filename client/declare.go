@@ -93,9 +93,9 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor limits the retries, after a reconnect, to declare a queue that another connection has
-// locked. The lock may belong to the client's own previous connection, if the broker has not yet
-// noticed the end of that connection.
+// lockedFor is how long, after a reconnect, the client keeps trying to declare a queue that another
+// connection has locked. The lock may belong to the client's own previous connection, if the broker
+// has not yet noticed the end of that connection.
 const lockedFor = 3 * time.Second
 
 // restore repeats declarations on a new connection. It logs and skips a declaration that the broker

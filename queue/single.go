@@ -35,7 +35,7 @@ func precedes(a, b uint64) bool {
 }
 
 // Precedence returns a consumer's precedence, to be passed to the next leader as Consumer.Precedence.
-// The result is 0 if the consumer is unknown, or if its queue has no single active consumer.
+// The result is 0 if the consumer is unknown, or if its queue is not in single-active-consumer mode.
 func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 	if c := d.consumers[id]; c != nil {
 		return c.Consumer.Precedence
@@ -60,8 +60,8 @@ func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 func (dq *dispatchQueue) singleActive() bool { return dq.state.settings.SingleActive }
 
 // setPrecedence gives a new consumer its precedence, and makes it active if it precedes the
-// active consumer. A later leader assigns higher numbers than an earlier leader, because it has
-// applied more entries.
+// active consumer. A later leader assigns higher numbers than an earlier leader, because the numbers
+// grow with the index of the last applied entry, and the later leader has applied more entries.
 func (d *Dispatcher) setPrecedence(c *consumer) {
 	dq := c.queue
 	if !dq.singleActive() {

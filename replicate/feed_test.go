@@ -98,7 +98,7 @@ func TestLaggingMirrorStaysWithinAllowance(t *testing.T) {
 		f.serve(c[0])
 	}
 	if n := len(c[2].applied); n > 2 {
-		t.Fatalf("the mirror has %d entries without an allowance, want at most 2", n)
+		t.Fatalf("the mirror has no allowance but got %d entries, want at most 2", n)
 	}
 	propose(t, c[0], "others go on")
 	c.exchange(t)

@@ -58,8 +58,9 @@ func TestQuorumTwoOfFiveKeepsEntriesWithSafeguards(t *testing.T) {
 	play(t, 5, *simRuns, *simSteps, smallQuorum())
 }
 
-// Small quorums need two safeguards, which the cases below turn off in turn. Without either one, some
-// seed soon loses a confirmed entry. (A script in testdata shows that fences are necessary too.)
+// Small quorums need two safeguards, which the cases below turn off in turn. If one of the two is
+// missing, some seed soon loses a confirmed entry. (A script in testdata shows that fences are
+// necessary too.)
 func TestQuorumTwoOfFiveLosesEntriesWithoutSafeguards(t *testing.T) {
 	for name, spoil := range map[string]func(*plan){
 		"when rounds wait only for a majority": func(p *plan) { p.impatient = true },

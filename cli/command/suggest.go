@@ -26,8 +26,8 @@ type suggester struct {
 	ask func(s *suggester, things, prefix string) []suggestion
 }
 
-// suggest returns the completions of the last word, which may be empty. files is true if the shell
-// should complete file names instead.
+// suggest returns the completions of the last word. That word may be empty. The second result is true
+// if the shell should complete file names instead.
 func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	before, current := words[:len(words)-1], words[len(words)-1]
 	pending, flags := s.read(before)

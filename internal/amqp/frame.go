@@ -49,8 +49,9 @@ func AppendHeartbeat(dst []byte) []byte {
 	return append(dst, FrameHeartbeat, 0, 0, 0, 0, 0, 0, FrameEnd)
 }
 
-// AppendHeader appends the content header of a method of the class basic. The properties must hold
-// flags and values, as ParseHeader returns them. A header can't be split, so frameMax doesn't apply.
+// AppendHeader appends a content header for the AMQP class "basic". The argument properties must hold
+// the property flags and values, as ParseHeader returns them. A header can't be split, so frameMax
+// doesn't apply.
 func AppendHeader(dst []byte, channel uint16, bodySize uint64, properties []byte) []byte {
 	dst = appendFrameHead(dst, FrameHeader, channel, contentHeadLen+len(properties))
 	dst = binary.BigEndian.AppendUint16(dst, ClassBasic)

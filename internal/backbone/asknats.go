@@ -16,7 +16,7 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 	if err != nil {
 		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) {
 			err = refusal{err}
-		} else if !errors.Is(err, nats.ErrNoServers) { // NATS may start later.
+		} else if !errors.Is(err, nats.ErrNoServers) { // ErrNoServers is not permanent: NATS may start later.
 			err = markPermanent(ctx, err)
 		}
 		return nil, fmt.Errorf("NATS at %s: %w", hosts, err)

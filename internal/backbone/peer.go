@@ -17,7 +17,7 @@ type peer struct {
 	up          bool
 	epoch       uint64 // while up: the epoch of the process that hears this broker
 	incarnation uint64
-	heardAt     time.Time // when a hello from p.epoch last showed that the peer hears this broker
+	heardAt     time.Time // time of the last hello from p.epoch that showed that the peer hears this broker
 
 	seen    uint64 // epoch of the last hello that was not ignored
 	seenAt  time.Time
@@ -101,8 +101,8 @@ func (p *peer) unreachable() change {
 	return change{down: down}
 }
 
-// tick detects a silent peer. late is how long this process was paused since the
-// last tick, or 0.
+// tick detects a silent peer. The argument late says how long this process was paused since the
+// last tick; it is 0 if there was no pause.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)
 	if late > 0 {

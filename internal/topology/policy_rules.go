@@ -13,7 +13,7 @@ import (
 // policyRule is a setting that a policy may have.
 type policyRule struct {
 	name            string
-	classic, quorum bool // whether that queue type supports the setting
+	classic, quorum bool // whether classic queues and quorum queues support the setting
 	operator        bool // allowed in operator policies
 	valid           func(v any) bool
 	what            string // error text after the value, as in "0 is not a valid queue expiry"

@@ -17,7 +17,7 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendKeepSessionKey appends an op that stores the key. If a key is already stored, the op does
-// nothing, because several brokers may generate a key concurrently.
+// nothing: several brokers may generate a key concurrently, and the first key wins.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
 	return varint.AppendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

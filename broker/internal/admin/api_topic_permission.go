@@ -66,8 +66,8 @@ func (r *topicPermissionRequest) permission(user, vhost string) (p topology.Topi
 	return topology.TopicPermission{User: user, Vhost: vhost, Exchange: *r.Exchange, Write: *r.Write, Read: *r.Read}, ""
 }
 
-// putTopicPermission sets the routing keys that a user may use to publish to an exchange and to
-// bind from it.
+// putTopicPermission sets the routing keys that a user may use when publishing to an exchange, and
+// in bindings that have this exchange as their source.
 func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	var body topicPermissionRequest
 	if !decode(w, r, &body) {

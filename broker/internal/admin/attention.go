@@ -27,7 +27,7 @@ const (
 	oldAge = time.Hour
 	// nearLimitFraction is the fraction of its limit at which a queue is flagged with nearLimit.
 	nearLimitFraction = 0.9
-	// trendWindow is the length of the periods in which a trend records a queue's minimum length.
+	// trendWindow is the duration of one period. A trend records a queue's minimum length per period.
 	trendWindow = time.Minute
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// asked holds a request and the expected reason for refusing it, or "" if it is allowed.
+// asked is a request with the expected reason for its refusal. The reason is "" for an allowed request.
 type asked struct{ method, path, refusal string }
 
 const (

@@ -89,7 +89,8 @@ type Group interface {
 	CloseChannel(channel queue.ChannelID, done func())
 	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
 	// During a long pause the leader may give the message to another consumer. Each pause starts a new
-	// epoch. arrived is the delivery's epoch, and now is the current one; see stale.go.
+	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;
+	// see stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 
@@ -97,7 +98,8 @@ type Group interface {
 type Bodies interface {
 	// Content returns a message's content, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Session returns the session for a message's entry.Identity. It also ends the last content's validity.
+	// Session returns the session for a message's entry.Identity. The call invalidates the content
+	// that Content last returned.
 	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
 	// Expect announces which messages the next calls of Content will read.
 	Expect(gateway.UpcomingBodies)

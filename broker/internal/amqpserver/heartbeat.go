@@ -84,8 +84,8 @@ const mayBeFull = 8 << 10
 // A connection is stalled while it waits for something inside this broker. A stalled connection
 // doesn't read its socket, so bytes count as a sign of life as soon as the kernel receives them.
 // Once the socket is full, the client's heartbeats are stuck behind its publishes. The client then
-// counts as alive as long as its host acknowledges the broker's heartbeats. The same applies to a
-// client that pauses its heartbeats.
+// counts as alive as long as its host acknowledges the broker's heartbeats. This acknowledgement
+// also suffices for a client that pauses its heartbeats.
 func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 	before := h.received
 	h.received = c.reader.Received()

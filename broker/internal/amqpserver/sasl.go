@@ -14,7 +14,7 @@ var errCredentials = errors.New("malformed credentials")
 const mechanisms = "PLAIN AMQPLAIN"
 
 // credentials takes the user and the password out of a SASL response.
-// known is false for a mechanism that the broker does not offer.
+// The result named known is false if the broker does not offer the mechanism.
 func credentials(mechanism, response string) (user, password string, known bool, err error) {
 	switch mechanism {
 	case "PLAIN":
@@ -38,8 +38,8 @@ func plain(response []byte) (user, password string, err error) {
 	return string(parts[1]), string(parts[2]), nil
 }
 
-// amqplain parses RabbitMQ's AMQPLAIN: a field table without the length prefix, which has the fields
-// LOGIN and PASSWORD.
+// amqplain parses RabbitMQ's AMQPLAIN: a field table without the length prefix. The table has the
+// fields LOGIN and PASSWORD.
 func amqplain(response []byte) (user, password string, err error) {
 	table := amqp.RawTable(response)
 	login, ok := table.Lookup("LOGIN")

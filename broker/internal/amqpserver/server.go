@@ -34,7 +34,7 @@ type Config struct {
 	MaxConnections   int             // 0 for no limit
 	Sockets          *sockets.Limit  // limits all sockets, even before login; nil for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
-	Slots            int             // how many connections may run at a time; 0 for the default of slots.New
+	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
 	Logger           *slog.Logger
@@ -266,8 +266,9 @@ func (s *Server) Stop(ctx context.Context, reason string) {
 		c.abort(context.Cause(ctx))
 	}
 	s.closeHandshakes()
-	// Now only a group's loop can block a connection, and only if the disk hangs. The wait is bounded,
-	// because a broker that can't stop is worse than one that leaks a goroutine.
+	// The sockets are closed, so a connection can now be blocked only by a group's loop, and only if
+	// the disk hangs. The wait is bounded, because a broker that can't stop is worse than one that
+	// leaks a goroutine.
 	timeout := time.NewTimer(closeTimeout)
 	defer timeout.Stop()
 	select {

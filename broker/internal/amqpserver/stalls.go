@@ -19,7 +19,7 @@ const (
 type stalls struct {
 	mu struct {
 		sync.Mutex
-		waits  int // waits in progress, such as the reader's or a tx.commit's
+		waits  int // number of waits in progress; for example, the reader or a tx.commit may be waiting
 		checks int // checks since the stall began
 		timer  *time.Timer
 	}

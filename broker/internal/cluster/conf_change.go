@@ -118,8 +118,9 @@ func (e *election) proposeChange(now time.Time) {
 //  2. An id that is missing is added as a learner.
 //  3. A learner becomes a voter once it has the entry that added it to the group, and lacks at most
 //     maxLearnerLag entries.
-//  4. A member that loses its copy is removed, once its successors can vote and a majority is
-//     reachable without that member. If that member is the leader, it transfers leadership first.
+//  4. A member that should no longer have a copy is removed, once its successors can vote and a
+//     majority is reachable without that member. If that member is the leader, it transfers
+//     leadership first.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
@@ -255,7 +256,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	e.cluster.Broker.OnRebalanced(e.group, p.Brokers)
 }
 
-// transferLeadership transfers leadership because this broker is losing its copy or is draining.
+// transferLeadership transfers leadership because this broker is giving up its copy or is draining.
 func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
 	if now.Sub(e.transferredAt) < proposalTimeout {
 		return
@@ -276,7 +277,7 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 }
 
 // voterNames returns the names of the voters. The preferred leader comes first, and brokers that
-// are losing their copy come last.
+// are giving up their copy come last.
 //
 // A broker that regains a copy replays old log entries, from a time when it was a voter. Until the
 // broker has applied those entries, it stays a learner, and takes the voters from the topology

@@ -7,7 +7,8 @@ import (
 )
 
 // NewDemand asks whether a queue's consumers wait for messages: see queue.Dispatcher.HasDemand. The
-// leader holds the reply back while the answer equals known. It needs topology.LinkLevel.
+// leader holds the reply back while the answer equals the argument known. This request needs the
+// format level topology.LinkLevel.
 func NewDemand(q entry.QueueID, known bool) *Message {
 	return &Message{Kind: MsgDemand, Queue: q, n: flagBits(known)}
 }
@@ -18,8 +19,8 @@ func NewDemandReply(demand bool) *Message { return &Message{Kind: MsgReply, n: f
 // Demand reads a MsgDemand or its reply.
 func (m *Message) Demand() bool { return m.flag(0) }
 
-// AwaitDemand waits until a queue's demand differs from known, and returns the demand. After a long
-// wait it may also return an unchanged demand.
+// AwaitDemand waits until a queue's demand differs from the argument known, and returns the demand.
+// After a long wait it may also return an unchanged demand.
 //
 // Errors: queue.ErrNoQueue, also if the queue has left for another group; ctx.Err().
 func (c *Client) AwaitDemand(ctx context.Context, q entry.QueueID, known bool) (bool, error) {

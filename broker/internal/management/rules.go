@@ -60,7 +60,7 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 	exists := slices.ContainsFunc(s.Parameters(), func(old topology.Parameter) bool {
 		return old.Vhost == p.Vhost && old.Component == p.Component && old.Name == p.Name
 	})
-	var level uint64 // matters only for an owner
+	var level uint64 // The format level matters only if the parameter has an owner.
 	if p.Owner != "" {
 		level = s.awaitLinkLevel(ctx)
 	}

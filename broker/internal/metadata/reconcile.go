@@ -18,16 +18,16 @@ import (
 )
 
 // Reconcile makes a group's queues and the registry agree after a crash:
-//   - A queue that only the group has comes from an unfinished declare. It is removed if removable
-//     is nil or contains it. Otherwise the declare may still be running, so the queue is kept and
-//     returned in left. The same applies to the remnant of a queue that is registered in another
-//     group.
+//   - A queue that only the group has comes from an unfinished declare. The queue is removed if the
+//     set removable is nil or contains the queue. Otherwise the declare may still be running, so the
+//     queue is kept and added to the result set, left. The same applies to the remnant of a queue
+//     that is registered in another group.
 //   - A queue whose settings differ from its policies is updated.
 //   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
 //     recreated, empty.
 //
-// If the registry can't be brought up to date, Reconcile returns removable unchanged, for the next
-// attempt.
+// If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
+// the caller can pass it to the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
 	var now time.Time

@@ -28,8 +28,8 @@ func program(t *testing.T) frontEnd {
 	}
 }
 
-// download fetches the script without logging in, as users do. Python gets the options before the
-// script's path.
+// download fetches the script without logging in, as users do. The given options are for Python
+// itself: they come before the script's path on the command line.
 func download(t *testing.T, host string, options ...string) frontEnd {
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
@@ -68,8 +68,8 @@ func save(t *testing.T, text string) string {
 	return path
 }
 
-// start starts a broker. It returns the broker's HOST:PORT, and a configuration file as an editor on
-// Windows saves it.
+// start starts a broker. It returns the broker's HOST:PORT and the path of a configuration file. The
+// file has a byte order mark and CRLF line ends, as if an editor on Windows had saved it.
 func start(t *testing.T) (host, config string) {
 	_, address := clitest.StartBroker(t)
 	u, err := url.Parse(address)

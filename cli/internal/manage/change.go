@@ -43,8 +43,8 @@ type clusterChange struct {
 	// left is a function that describes the remaining work, or returns "" when the change is done.
 	// It returns an error if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
-	// leaves names the broker that the change shuts down, if any. That broker can't report the
-	// progress.
+	// The field leaves holds the name of the broker that the change shuts down, if any. That broker
+	// can't report the progress.
 	leaves string
 }
 

@@ -69,8 +69,8 @@ type statusView struct {
 	cluster  *httpapi.Cluster // nil for RabbitMQ
 }
 
-// fetchStatus fetches a broker's view. Unless bare is set, the view also shows how far new copies
-// of groups have caught up.
+// fetchStatus fetches a broker's view. Unless the argument bare is true, the view also shows how far
+// new copies of groups have caught up.
 func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, error) {
 	v := &statusView{}
 	if err := a.Get(ctx, "overview", &v.raw.Overview); err != nil {

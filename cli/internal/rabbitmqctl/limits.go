@@ -87,7 +87,7 @@ func setUserLimits(ctx context.Context, x *ctl, args []string) error {
 	if json.Unmarshal([]byte(args[1]), &limits) != nil {
 		return fail(exitUnavailable, `JSON decoding error. Reason: want an object of numbers, such as {"max-connections": 10}`)
 	}
-	for name := range limits { // Each limit takes a request, so check all names before the first.
+	for name := range limits { // Each limit needs its own request, so check all names before sending any.
 		if !slices.Contains(userLimitNames, name) {
 			return fail(exitUnavailable, "a user has no limit %q: want %s", name, strings.Join(userLimitNames, " or "))
 		}

@@ -1,7 +1,7 @@
 // Package rabbitmqctl accepts the arguments of rabbitmqctl, rabbitmq-diagnostics, rabbitmq-queues
 // and rabbitmq-plugins, and imitates their output, so that scripts written for RabbitMQ keep
 // working. Each topic's file begins with its table of commands, and commands.go assigns the tables
-// to the tools. replaced.go has the commands that only say what to do instead.
+// to the tools. The commands in replaced.go do nothing but tell the user what to do instead.
 package rabbitmqctl
 
 import (
@@ -74,8 +74,8 @@ func asInvalid(err error) error {
 	return err
 }
 
-// asUnavailable converts the status 503 to a ctlError with the broker's reason, which would otherwise
-// be reported as a timeout.
+// asUnavailable converts the status 503 to a ctlError with the broker's reason. Without this
+// conversion, the status would be reported as a timeout.
 func asUnavailable(ctx context.Context, err error) error {
 	var f *exit.Error
 	if ctx.Err() == nil && errors.As(err, &f) && f.Code == exit.Timeout {
@@ -219,7 +219,8 @@ func (x *ctl) at(vhost string) *ctl {
 	return &other
 }
 
-// pathOf returns the API path of a kind of objects in the vhost, or of a named one.
+// pathOf returns the API path for all objects of one kind in the vhost. If names are given, it returns
+// the path of the object that they identify.
 func (x *ctl) pathOf(kind string, names ...string) string {
 	for _, name := range append([]string{x.vhost()}, names...) {
 		kind += "/" + url.PathEscape(name)

@@ -21,7 +21,7 @@ func (c *container) published(port string) string {
 	return c.address + ":" + port
 }
 
-// client is an AMQP channel in confirm mode, from another host.
+// client is an AMQP channel in confirm mode. To the broker, its connection comes from another host.
 type client struct {
 	c *container
 	*amqp.Channel
