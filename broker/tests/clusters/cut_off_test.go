@@ -106,7 +106,7 @@ func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 		t.Fatal("Start succeeded without a majority")
 	}
 	// On a loaded machine, the broker also logs warnings about pauses of its process.
-	if said := warnings.String(); strings.Count(said, "\n") != 1+strings.Count(said, "the group was paused") || !strings.Contains(said, "clients are refused") {
+	if said := warnings.String(); strings.Count(said, "\n") != 1+strings.Count(said, " was paused") || !strings.Contains(said, "clients are refused") {
 		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
 	}
 }
