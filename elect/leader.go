@@ -69,8 +69,8 @@ func (e *Elector) isLeaderMissing(now time.Time, timeout time.Duration) bool {
 	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.toleratedSilence(now, timeout)
 }
 
-// toleratedSilence lengthens a timeout if beats have been late or changes of leader have been useless
-// (see backoff). The result stays below raft's own election timeout. After that timeout, raft would
+// toleratedSilence lengthens a timeout after late beats, and after leaders were replaced although they
+// were only slow (see backoff). The result stays below raft's own election timeout. After that timeout, raft would
 // elect a leader without comparing the members' log positions.
 func (e *Elector) toleratedSilence(now time.Time, timeout time.Duration) time.Duration {
 	return min(e.backoff.stretch(now, e.timeout.adapt(timeout)), timeoutFactor*timeout)

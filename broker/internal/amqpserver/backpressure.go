@@ -137,7 +137,7 @@ func (g *groupWindow) release(size int) {
 }
 
 // tryReserve reserves the given number of bytes for a submission to a group, if they fit or if
-// mustNotWait is true. It reports whether it reserved the bytes. Whatever the result, it adds the
+// mustNotWait is true. It reports whether it reserved the bytes. In both cases, it adds the
 // caller's local counts (the tally) to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()

@@ -38,7 +38,7 @@ func TestAssignTakesTheFewestSteps(t *testing.T) {
 		{"an absent broker keeps its links and gets none", "a a a -", absent, true, "3>b"},
 		{"an expired broker's links are revoked first", "a b", expired, true, "0>a!"},
 		{"and then go to other brokers", "a! b", expired, true, "0>c"},
-		{"a broker that may be alive must give its link back", "a! b b b", absent, true, ""},
+		{"a link is not reassigned while its broker may be alive", "a! b b b", absent, true, ""},
 		{"a leaving broker loses even finite links", "a* a!", leaving, false, "0>a!"},
 		{"a deleted link waits for its broker", "a? b?", absent, true, ""},
 		{"unless that broker has expired", "a? a!?", expired, true, "0>a! 1>"},

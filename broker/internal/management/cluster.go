@@ -184,8 +184,8 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	return nil
 }
 
-// Replace implements admin.Source. It returns once the new broker has joined all of its groups that
-// this broker knows about. Replace does not wait for the data to be copied.
+// Replace implements admin.Source. It waits until the new broker has joined each of its groups,
+// except for groups that the local broker doesn't know. Replace does not wait for the data to be copied.
 func (s *Source) Replace(ctx context.Context, name string) error {
 	if err := s.notServing(); err != nil {
 		return err

@@ -19,8 +19,8 @@ const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
 	// login from the address waits for a turn, that is, for permission to check its password. At most
 	// maxGuesses logins have a turn at a time. A turn ends at once if the password is correct, and
-	// otherwise after guessPause. Logins with correct passwords wait for a turn too. If they didn't, any
-	// delay would reveal that the password is wrong, so an attacker could skip waiting for the answer.
+	// otherwise after guessPause. Logins with correct passwords wait for a turn too. Otherwise any
+	// delay would reveal a wrong guess, and an attacker could hang up at once and guess again.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32

@@ -176,7 +176,9 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
 			}
 		}
-		last = s.promises.Of(id) // If this broker once dropped a copy, start at that copy's last position. Otherwise raft would wait until the log reaches that position.
+		// If this broker has deleted an earlier copy of the group, it remembers that copy's last position.
+		// The new log starts there. Otherwise raft would wait until the log reaches that position.
+		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
 		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err

@@ -50,8 +50,8 @@ func watchExit(pid int) func(context.Context) {
 	}
 }
 
-// staleTime is how long a pid file may name a process that has ended. A crash leaves such a file
-// behind, and scripts begin to wait before the next start has replaced it.
+// staleTime is how long the command "wait" tolerates a pid file whose process has ended. A crash
+// leaves such a file behind, and a script may run the command before the new broker has replaced it.
 const staleTime = 10 * time.Second
 
 // watchPIDFile returns a function that reports whether the process in a pid file has ended. That
