@@ -115,6 +115,14 @@ func (p *Policy) WithoutEffect() string {
 	return strings.Join(list, "; ")
 }
 
+// UnknownSettings returns the sorted names of the settings that MirrorMQ does not know in such a policy.
+func (p *Policy) UnknownSettings() []string {
+	return slices.DeleteFunc(sortedKeys(p.Definition), func(name string) bool {
+		r := policyRuleOf(name)
+		return r != nil && (r.operator || !p.Operator)
+	})
+}
+
 // FormatLevel returns the lowest format level at which all brokers apply the policy in the same way.
 // Version 0.2.0 behaves differently in two cases: it lets a negative delivery limit override other
 // limits, and it applies a policy with target-group-size to classic queues too.
@@ -153,10 +161,8 @@ func CheckPolicy(p *Policy) string {
 		return fmt.Sprintf("the policy's definition can't be stored: it has more than %d bytes, or contains a name of more than %d bytes", MaxArguments, maxName)
 	}
 	var unknown []string
-	for _, name := range sortedKeys(p.Definition) {
-		if r := policyRuleOf(name); r == nil || p.Operator && !r.operator {
-			unknown = append(unknown, fmt.Sprintf(`{<<%q>>,%s}`, name, appendTerm(nil, p.Definition[name])))
-		}
+	for _, name := range p.UnknownSettings() {
+		unknown = append(unknown, fmt.Sprintf(`{<<%q>>,%s}`, name, appendTerm(nil, p.Definition[name])))
 	}
 	if unknown != nil {
 		return "[" + strings.Join(unknown, ",") + "] are not recognised policy settings"

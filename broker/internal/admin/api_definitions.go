@@ -177,10 +177,17 @@ func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args 
 		badRequest(w, err.Error())
 		return
 	}
-	d, err := readDefinitions(text, in)
+	skips := skipNothing
+	if isSet(r, "skip-unsupported") {
+		skips = skipUnsupported
+	}
+	d, err := readDefinitions(text, in, skips)
 	if err != nil {
 		badRequest(w, err.Error())
 		return
+	}
+	if skips == skipUnsupported {
+		d.RemoveUnsupported()
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), importTime)
 	defer cancel()
@@ -190,7 +197,7 @@ func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args 
 		return
 	}
 	s.config.Logger.Info("definitions imported over http", "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed), "by", viewerOf(r).name)
-	if isSet(r, "report") {
+	if isSet(r, "report") || skips == skipUnsupported { // Nothing is left out silently.
 		writeJSON(w, done)
 		return
 	}

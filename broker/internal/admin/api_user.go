@@ -19,6 +19,9 @@ import (
 // hashingAlgorithm is the prefix of RabbitMQ's names for password hashing algorithms.
 const hashingAlgorithm = "rabbit_password_hashing_"
 
+// unknownHashing is the error text for a password hash that MirrorMQ can't check.
+const unknownHashing = "hashing_algorithm: want " + hashingAlgorithm + "sha256, …sha512 or …md5"
+
 // saltedMD5 is the length of an MD5 hash with RabbitMQ's salt. All other hashes are longer.
 const saltedMD5 = 20
 
@@ -105,7 +108,7 @@ func (u *userRequest) user(name string) (user definitions.User, problem string) 
 		name, ours := strings.CutPrefix(cmp.Or(u.Algorithm, hashingAlgorithm+"sha256"), hashingAlgorithm)
 		hashing, known := hashings[name]
 		if !ours || !known {
-			return user, "hashing_algorithm: want " + hashingAlgorithm + "sha256, …sha512 or …md5"
+			return user, unknownHashing
 		}
 		user.Hashing = hashing
 	}

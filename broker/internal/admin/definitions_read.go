@@ -26,14 +26,29 @@ type definedIn struct {
 	only  bool
 }
 
+// tolerance says which objects a reader leaves out, instead of failing.
+type tolerance int
+
+const (
+	skipNothing     tolerance = iota
+	skipUnsupported           // objects and settings that MirrorMQ does not support
+	skipInvalid               // malformed objects too
+)
+
 // ReadDefinitions parses a file in RabbitMQ's export format. An error says what is wrong, and where.
 func ReadDefinitions(text []byte) (*definitions.File, error) {
-	return readDefinitions(text, definedIn{})
+	return readDefinitions(text, definedIn{}, skipNothing)
+}
+
+// ReadDefinitionsLeniently is like ReadDefinitions, but lists malformed objects in File.LeftOut instead of
+// failing. The caller must remove the unsupported objects with File.RemoveUnsupported.
+func ReadDefinitionsLeniently(text []byte) (*definitions.File, error) {
+	return readDefinitions(text, definedIn{}, skipInvalid)
 }
 
 // readDefinitions parses definitions. If the import is restricted to one vhost, it skips the
 // cluster-wide sections.
-func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
+func readDefinitions(text []byte, in definedIn, skips tolerance) (*definitions.File, error) {
 	if err := savedtext.Check(text); err != nil {
 		return nil, err
 	}
@@ -41,14 +56,16 @@ func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
 	if err := json.Unmarshal(text, &sections); err != nil {
 		return nil, notDefinitions(text, err)
 	}
-	r := &definitionsReader{sections: sections, in: in}
+	r := &definitionsReader{sections: sections, in: in, skips: skips}
 	if !in.only {
 		r.readAccess()
 	}
 	eachDefined(r, "policies", func(p *policyDefinition, at definitions.Position) string {
 		policy, problem := p.policy()
 		policy.Vhost, policy.Name = at.Vhost, at.Name
-		define(&r.Policies, at, policy)
+		if problem == "" {
+			define(&r.Policies, at, policy)
+		}
 		return problem
 	})
 	eachDefined(r, "parameters", func(p *httpapi.Parameter, at definitions.Position) string {
@@ -76,6 +93,7 @@ type definitionsReader struct {
 	definitions.File
 	sections map[string]json.RawMessage
 	in       definedIn
+	skips    tolerance
 	err      error
 }
 
@@ -100,7 +118,9 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, defini
 		} else if problem = r.missing(&at); problem == "" {
 			problem = fn(&one, at)
 		}
-		if problem != "" {
+		if problem != "" && r.skips == skipInvalid {
+			r.LeftOut = append(r.LeftOut, at.LeftOut("", problem))
+		} else if problem != "" {
 			r.err = fmt.Errorf("%s: %s", at, problem)
 			return
 		}
@@ -147,31 +167,8 @@ func (r *definitionsReader) missing(at *definitions.Position) string {
 
 // readAccess reads the cluster-wide sections: vhosts, users, permissions and global parameters.
 func (r *definitionsReader) readAccess() {
-	eachDefined(r, "vhosts", func(v *vhostDefinition, at definitions.Position) string {
-		if more := v.Metadata; more != nil {
-			v.Description = cmp.Or(v.Description, more.Description)
-			if len(v.Tags.tags) == 0 {
-				v.Tags = more.Tags
-			}
-			v.QueueType = cmp.Or(v.QueueType, more.QueueType)
-		}
-		problem := v.problem()
-		vhost := topology.Vhost{Name: at.Name, Description: v.Description, Tags: v.Tags.tags}
-		if v.QueueType != nil {
-			vhost.DefaultQueueType = *v.QueueType
-		}
-		define(&r.Vhosts, at, definitions.Vhost{Vhost: vhost, KeepsType: v.QueueType == nil})
-		return problem
-	})
-	eachDefined(r, "users", func(u *userDefinition, at definitions.Position) string {
-		u.Tags.given = true
-		user, problem := u.user(at.Name)
-		define(&r.Users, at, user)
-		if most, _ := parseUserLimits(at.Name, u.Limits); len(most) > 0 {
-			define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{User: true, Name: at.Name}, Most: most})
-		}
-		return problem
-	})
+	eachDefined(r, "vhosts", r.addVhost)
+	eachDefined(r, "users", r.addUser)
 	eachDefined(r, "permissions", func(p *permissionRequest, at definitions.Position) string {
 		permission, missing := p.permission(at.Name, at.Vhost)
 		if missing != "" {
@@ -191,6 +188,50 @@ func (r *definitionsReader) readAccess() {
 	eachDefined(r, "global_parameters", func(p *httpapi.GlobalParameter, at definitions.Position) string {
 		return r.addParameter(topology.Parameter{Name: p.Name, Value: string(p.Value)}, at)
 	})
+}
+
+func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position) string {
+	if more := v.Metadata; more != nil {
+		v.Description = cmp.Or(v.Description, more.Description)
+		if len(v.Tags.tags) == 0 {
+			v.Tags = more.Tags
+		}
+		v.QueueType = cmp.Or(v.QueueType, more.QueueType)
+	}
+	if r.skips != skipNothing && (v.Tracing == true || v.Tracing == "true") {
+		r.LeftOut = append(r.LeftOut, at.LeftOut("tracing", "MirrorMQ does not support message tracing"))
+		v.Tracing = nil
+	}
+	if r.skips != skipNothing && v.QueueType != nil && *v.QueueType == "stream" {
+		r.LeftOut = append(r.LeftOut, at.LeftOut("default_queue_type", "MirrorMQ has no streams"))
+		v.QueueType = nil
+	}
+	if problem := v.problem(); problem != "" {
+		return problem
+	}
+	vhost := topology.Vhost{Name: at.Name, Description: v.Description, Tags: v.Tags.tags}
+	if v.QueueType != nil {
+		vhost.DefaultQueueType = *v.QueueType
+	}
+	define(&r.Vhosts, at, definitions.Vhost{Vhost: vhost, KeepsType: v.QueueType == nil})
+	return ""
+}
+
+func (r *definitionsReader) addUser(u *userDefinition, at definitions.Position) string {
+	u.Tags.given = true
+	user, problem := u.user(at.Name)
+	if r.skips != skipNothing && problem == unknownHashing {
+		r.LeftOut = append(r.LeftOut, at.LeftOut("", fmt.Sprintf("MirrorMQ can't check passwords that are hashed with %q: add the user with a new password", u.Algorithm)))
+		return ""
+	}
+	if problem != "" {
+		return problem
+	}
+	define(&r.Users, at, user)
+	if most, _ := parseUserLimits(at.Name, u.Limits); len(most) > 0 {
+		define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{User: true, Name: at.Name}, Most: most})
+	}
+	return ""
 }
 
 // addParameter adds a parameter to the definitions. If the parameter encodes an operator policy or
@@ -229,13 +270,13 @@ func (r *definitionsReader) readObjects() {
 		return ""
 	})
 	eachDefined(r, "bindings", func(b *bindingDefinition, at definitions.Position) string {
+		if b.DestinationType != "queue" && b.DestinationType != "exchange" {
+			return fmt.Sprintf("destination_type: want queue or exchange, not %q", b.DestinationType)
+		}
 		define(&r.Bindings, at, topology.Binding{
 			Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
 			RoutingKey: b.RoutingKey, Arguments: tableOf[amqp.Table](b.Arguments),
 		})
-		if b.DestinationType != "queue" && b.DestinationType != "exchange" {
-			return fmt.Sprintf("destination_type: want queue or exchange, not %q", b.DestinationType)
-		}
 		return ""
 	})
 }

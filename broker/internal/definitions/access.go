@@ -21,7 +21,7 @@ func (p *plan) warnOfPlaceholder(at Position) {
 }
 
 func (p *plan) planUsers(d *File) error {
-	err := each(d.Users, func(u User, at Position) string {
+	err := each(p, d.Users, func(u User, at Position) string {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The guest user's password may be replaced while it is still the default, or while guest is locked.
@@ -77,7 +77,7 @@ func (p *plan) ofUser(at Position) string {
 
 func (p *plan) planPermissions(d *File) error {
 	there := topology.ByKey(p.now.Permissions())
-	return each(d.Permissions, func(wanted topology.Permission, at Position) string {
+	return each(p, d.Permissions, func(wanted topology.Permission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
 		}

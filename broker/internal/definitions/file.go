@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -19,6 +20,8 @@ type File struct {
 	Queues           []Defined[topology.Queue]
 	Exchanges        []Defined[topology.Exchange]
 	Bindings         []Defined[topology.Binding]
+	// LeftOut lists the objects and settings that were removed from the file.
+	LeftOut []httpapi.LeftOut
 }
 
 // Defined is an object to import, with its position in the file.
@@ -64,6 +67,16 @@ func (p Position) String() string {
 		fmt.Fprintf(&b, " in '%s'", p.Vhost)
 	}
 	return b.String()
+}
+
+// LeftOut describes the omission of the object at this position. If setting is not "", only that
+// setting is omitted.
+func (p Position) LeftOut(setting, reason string) httpapi.LeftOut {
+	kind := strings.ReplaceAll(strings.TrimSuffix(p.Section, "s"), "_", " ")
+	if p.Section == "policies" {
+		kind = "policy"
+	}
+	return httpapi.LeftOut{Kind: kind, Vhost: p.Vhost, Name: p.Name, Setting: setting, Reason: reason}
 }
 
 // Append adds the objects of another file. Their positions get the given name as a prefix.

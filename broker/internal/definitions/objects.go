@@ -34,7 +34,7 @@ func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 }
 
 func (p *plan) planExchanges(d *File) error {
-	return each(d.Exchanges, func(x topology.Exchange, at Position) string {
+	return each(p, d.Exchanges, func(x topology.Exchange, at Position) string {
 		wanted := &x
 		wanted.Name = topology.StripName(x.Name)
 		if problem := p.inVhost(at); problem != "" {
@@ -83,7 +83,7 @@ func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
 }
 
 func (p *plan) planQueues(d *File) error {
-	return each(d.Queues, func(q topology.Queue, at Position) string {
+	return each(p, d.Queues, func(q topology.Queue, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
@@ -129,7 +129,7 @@ func (p *plan) queue(vhost, queue string) *topology.Queue {
 }
 
 func (p *plan) planBindings(d *File) error {
-	return each(d.Bindings, func(b topology.Binding, at Position) string {
+	return each(p, d.Bindings, func(b topology.Binding, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}

@@ -17,7 +17,7 @@ import (
 // that deployments repeat their imports, and a repeat must not start a link that nobody has reviewed.
 func (p *plan) planParameters(d *File) error {
 	there := topology.ByKey(p.now.Parameters())
-	return each(d.Parameters, func(one topology.Parameter, at Position) string {
+	return each(p, d.Parameters, func(one topology.Parameter, at Position) string {
 		if one.Vhost != "" {
 			if problem := p.inVhost(at); problem != "" {
 				return problem

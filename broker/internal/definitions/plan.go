@@ -37,6 +37,7 @@ type plan struct {
 	defaults          *topology.State // a fresh topology, to look up defaults
 	made, kept        int
 	skipped, warnings []string
+	leftOut           []httpapi.LeftOut
 }
 
 // key is a vhost and a name in it.
@@ -46,7 +47,7 @@ type key struct{ vhost, name string }
 // object.
 func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) (*plan, error) {
 	p := &plan{now: now, options: o, copies: copies, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
-	p.rules.level = level
+	p.rules.level, p.leftOut = level, slices.Clone(d.LeftOut)
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v
@@ -66,10 +67,14 @@ func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) 
 }
 
 // each calls fn for every object of a section. It stops with an error as soon as fn returns a
-// problem, which is any text other than "".
-func each[T any](section []Defined[T], fn func(T, Position) string) error {
+// problem, which is any text other than "". With Options.SkipInvalid, it leaves that object out instead.
+func each[T any](p *plan, section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
-		if problem := fn(one.Is, one.At); problem != "" {
+		switch problem := fn(one.Is, one.At); {
+		case problem == "":
+		case p.options.SkipInvalid:
+			p.leftOut = append(p.leftOut, one.At.LeftOut("", problem))
+		default:
 			return fmt.Errorf("%w: %s: %s", httpapi.ErrInvalid, one.At, problem)
 		}
 	}
@@ -96,10 +101,20 @@ func (p *plan) keep(same bool) bool {
 	return same
 }
 
-func (p *plan) skip(at Position, why string) { p.skipped = append(p.skipped, at.String()+": "+why) }
+func (p *plan) skip(at Position, why string) {
+	if p.options.SkipInvalid {
+		p.leftOut = append(p.leftOut, at.LeftOut("", why))
+		return
+	}
+	p.skipped = append(p.skipped, at.String()+": "+why)
+}
+
+func (p *plan) result() httpapi.Imported {
+	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings), LeftOut: p.leftOut}
+}
 
 func (p *plan) planVhosts(d *File) error {
-	return each(d.Vhosts, func(v Vhost, at Position) string {
+	return each(p, d.Vhosts, func(v Vhost, at Position) string {
 		wanted := v.Vhost
 		existing, there := p.vhosts[v.Name]
 		if v.KeepsType {
@@ -129,7 +144,7 @@ func (p *plan) planVhosts(d *File) error {
 
 func (p *plan) planPolicies(d *File) error {
 	there := topology.ByKey(p.now.Policies())
-	return each(d.Policies, func(wanted topology.Policy, at Position) string {
+	return each(p, d.Policies, func(wanted topology.Policy, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}

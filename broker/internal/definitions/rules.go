@@ -61,14 +61,14 @@ func appendLimits(b []byte, list []Limits) []byte {
 }
 
 func (p *plan) planRules(d *File) error {
-	if err := each(d.Limits, p.planLimits); err != nil {
+	if err := each(p, d.Limits, p.planLimits); err != nil {
 		return err
 	}
 	if err := p.planParameters(d); err != nil {
 		return err
 	}
 	there := topology.ByKey(p.now.TopicPermissions())
-	return each(d.TopicPermissions, func(wanted topology.TopicPermission, at Position) string {
+	return each(p, d.TopicPermissions, func(wanted topology.TopicPermission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
 		}

@@ -46,6 +46,11 @@ type Options struct {
 	Hash string
 	// New is the name of a user that was just created. The import may still replace that user's password.
 	New string
+	// SkipInvalid leaves out invalid objects, and imports the rest. Imported.LeftOut lists those objects,
+	// together with the ones that Imported.Passed would list.
+	SkipInvalid bool
+	// DryRun returns the result of the import, but changes nothing.
+	DryRun bool
 }
 
 // Import applies the definitions atomically. After an error other than httpapi.ErrInvalid or httpapi.ErrRefused,
@@ -63,6 +68,9 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
 		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
+	if o.DryRun {
+		return p.result(), nil
+	}
 	if !p.isEmpty() {
 		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
 		if err != nil {
@@ -73,7 +81,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 		}
 	}
 	s.report(p)
-	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings)}, nil
+	return p.result(), nil
 }
 
 // checkResults returns an error if a concurrent change made an op fail. It is not an error if a vhost
@@ -107,10 +115,14 @@ const maxReported = 20
 
 // report logs the skipped objects and the warnings.
 func (s *Store) report(p *plan) {
+	var leftOut []string
+	for _, one := range p.leftOut {
+		leftOut = append(leftOut, one.String())
+	}
 	for _, kind := range []struct {
 		says string
 		list []string
-	}{{"definitions were skipped", p.skipped}, {"definitions took effect, with warnings", p.warnings}} {
+	}{{"definitions were skipped", p.skipped}, {"definitions were left out", leftOut}, {"definitions took effect, with warnings", p.warnings}} {
 		if n := len(kind.list); n > 0 {
 			s.Logger.Warn(kind.says, "number", n, "objects", strings.Join(kind.list[:min(n, maxReported)], "; "))
 		}

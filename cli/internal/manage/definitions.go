@@ -46,10 +46,18 @@ Use - for standard input. Nothing is deleted. Existing queues, exchanges and
 bindings stay unchanged, and are reported if the file defines them differently. The
 import overwrites existing users, permissions, policies, limits and parameters.
 
+With --skip-unsupported, the import leaves out and lists what MirrorMQ does not
+support, such as streams and the exchange types of plugins. A malformed definition
+still fails the whole import.
+
 Examples:
    mirrormq definitions import rabbitmq.json
+   mirrormq definitions import --skip-unsupported rabbitmq.json
    mirrormq definitions import --vhost test shop.json`,
-			Flags:  api.WithDefaultTimeout(api.Flags(vhost("put all queues, exchanges, bindings, policies and parameters of the file into `VHOST`")), importTimeout),
+			Flags: api.WithDefaultTimeout(api.Flags(
+				vhost("put all queues, exchanges, bindings, policies and parameters of the file into `VHOST`"),
+				&cli.BoolFlag{Name: "skip-unsupported", Usage: "leave out what MirrorMQ does not support, and import the rest"},
+			), importTimeout),
 			Action: importDefinitions,
 		}},
 	}
@@ -105,9 +113,13 @@ func importDefinitions(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	path := definitionsPath(c) + "?report=true"
+	if c.Bool("skip-unsupported") {
+		path += "&skip-unsupported=true"
+	}
 	var done httpapi.Imported
 	err = api.With(c, func(ctx context.Context, a *api.Client) error {
-		return a.DoRaw(ctx, http.MethodPost, definitionsPath(c)+"?report=true", bytes.NewReader(text), &done)
+		return a.DoRaw(ctx, http.MethodPost, path, bytes.NewReader(text), &done)
 	})
 	var f *exit.Error
 	if errors.As(err, &f) && f.Code == exit.Usage {
@@ -121,6 +133,9 @@ func importDefinitions(c *cli.Context) error {
 	}
 	for _, passed := range done.Passed {
 		ui.Say(c, "passed over: %s", passed)
+	}
+	for _, one := range done.LeftOut {
+		ui.Say(c, "left out: %s", one)
 	}
 	for _, warning := range done.Warnings {
 		ui.Say(c, "%s", warning)
