@@ -105,7 +105,7 @@ func (b *binder) ensureSource() error {
 	if x == nil {
 		return fmt.Errorf("the federated exchange '%s' was deleted", b.link.id.Name)
 	}
-	return b.end.Channel.ExchangeDeclare(b.link.source, x.Kind, x.Durable, x.AutoDelete, false, false, clientTable(x.Arguments))
+	return b.end.Channel.ExchangeDeclare(b.link.source, x.Kind, x.Durable, x.AutoDelete, false, false, ClientTable(x.Arguments))
 }
 
 // follow passes changes of bindings to the upstream, until ctx ends or the upstream fails.
@@ -150,7 +150,7 @@ func (b *binder) followUntil(ctx context.Context) error {
 func (b *binder) repair() error {
 	name := internalExchange(b.queue, b.suffix)
 	for _, u := range b.bound {
-		if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+		if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, ClientTable(u.arguments)); err != nil {
 			return err
 		}
 	}
@@ -177,14 +177,14 @@ func (b *binder) update() (applied uint64, err error) {
 	name := internalExchange(b.queue, b.suffix)
 	for id, u := range wanted {
 		if _, done := b.bound[id]; !done {
-			if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+			if err := b.end.Channel.ExchangeBind(name, u.key, b.link.source, false, ClientTable(u.arguments)); err != nil {
 				return 0, err
 			}
 		}
 	}
 	for id, u := range b.bound {
 		if _, stays := wanted[id]; !stays {
-			if err := b.end.Channel.ExchangeUnbind(name, u.key, b.link.source, false, clientTable(u.arguments)); err != nil {
+			if err := b.end.Channel.ExchangeUnbind(name, u.key, b.link.source, false, ClientTable(u.arguments)); err != nil {
 				return 0, err
 			}
 		}
@@ -229,8 +229,8 @@ func (l *federationLink) upstreamArguments(local codec.Table, there topology.Sit
 	return arguments, true
 }
 
-// clientTable converts a table of the topology to the types of amqp091-go.
-func clientTable(t codec.Table) amqp.Table {
+// ClientTable converts a table of the topology to the types of amqp091-go.
+func ClientTable(t codec.Table) amqp.Table {
 	converted := make(amqp.Table, len(t))
 	for name, value := range t {
 		converted[name] = clientValue(value)
@@ -241,7 +241,7 @@ func clientTable(t codec.Table) amqp.Table {
 func clientValue(value any) any {
 	switch v := value.(type) {
 	case codec.Table:
-		return clientTable(v)
+		return ClientTable(v)
 	case []any:
 		list := make([]any, len(v))
 		for i := range v {

@@ -57,7 +57,7 @@ func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
 	if q == nil {
 		return fmt.Errorf("the federated queue '%s' was deleted", l.id.Name)
 	}
-	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, clientTable(q.Arguments))
+	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, ClientTable(q.Arguments))
 	return err
 }
 
