@@ -129,7 +129,7 @@ func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) 
 	}
 	var config *tls.Config
 	if e.secure {
-		if e.tls.namesFiles() && !a.ownerIsAdministrator() {
+		if e.tls.namesFiles() && a.remoteName == "" && !a.ownerIsAdministrator() {
 			return nil, errFilesNeedAdministrator
 		}
 		var err error
@@ -159,6 +159,9 @@ func (a *Attempt) ownerIsAdministrator() (is bool) {
 
 // connectionName is what the brokers at both ends show in their lists of connections.
 func (a *Attempt) connectionName() string {
+	if a.remoteName != "" {
+		return a.remoteName
+	}
 	if a.ID.Kind == httpapi.LinkShovel {
 		return "Shovel " + a.ID.Name
 	}

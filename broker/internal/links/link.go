@@ -113,6 +113,8 @@ type Attempt struct {
 	Config *Config
 	// kept holds what Spec.Run leaves for the next attempt. It is empty after a restart of the link.
 	kept *any
+	// remoteName is set only by Remote.Dial, which connects without a link. It names the connection.
+	remoteName string
 
 	onRunning func() // may be nil
 	passed    atomic.Uint64

@@ -1,0 +1,83 @@
+package oldbroker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+const connectionColumns = "name,vhost,user,protocol,type,peer_host,auth_mechanism,user_provided_name,client_properties"
+
+// Connection is a client's connection to the old broker.
+type Connection struct {
+	Name        string // the old broker's name for the connection
+	ClientName  string // the name that the client gave itself, or ""
+	Vhost, User string
+	Host        string // the client's address; "" for a connection inside the old broker
+	Protocol    string // such as "AMQP 0-9-1" or "MQTT 3.1.1"
+	Mechanism   string // such as "PLAIN" or "EXTERNAL"
+	// Internal is set for the old broker's own shovels and federation links.
+	Internal bool
+}
+
+// String describes the client like this: "billing (10.0.0.7)".
+func (c Connection) String() string {
+	if c.Host == "" {
+		return cmp.Or(c.ClientName, c.Name)
+	}
+	return cmp.Or(c.ClientName, c.User) + " (" + c.Host + ")"
+}
+
+// Connections returns the clients of the selected vhosts, without the migration's own connections. It
+// returns ErrUnavailable if the user can't see the connections of other users.
+func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
+	me, err := c.whoami(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !me.seesAllClients() {
+		return nil, fmt.Errorf("the connections of other users are %w to %q, because that user lacks the tag monitoring", ErrUnavailable, me.name)
+	}
+	// The list is read in one piece. With pages, a client could slip through while others leave.
+	objects, err := c.list(ctx, "connections", connectionColumns)
+	var clients []Connection
+	for _, object := range objects {
+		one := Connection{
+			Name: object.Get("name").Str, Vhost: object.Get("vhost").Str, User: object.Get("user").Str,
+			ClientName: cmp.Or(object.Get("client_properties.connection_name").Str, object.Get("user_provided_name").Str),
+			Host:       object.Get("peer_host").Str, Protocol: object.Get("protocol").Str, Mechanism: object.Get("auth_mechanism").Str,
+		}
+		if one.Internal = object.Get("type").Str == "direct" && !strings.Contains(one.Protocol, "MQTT") && !strings.Contains(one.Protocol, "STOMP"); one.Internal {
+			one.Host = ""
+		}
+		if c.selects(one.Vhost) && !strings.HasPrefix(one.ClientName, ConnectionPrefix) {
+			clients = append(clients, one)
+		}
+	}
+	return clients, err
+}
+
+// Consumer is a consumer at the old broker.
+type Consumer struct {
+	Queue     httpapi.QueueName
+	Tag       string
+	Exclusive bool
+	// Connection is the old broker's name for the consumer's connection, or "" if that name is unknown.
+	Connection string
+}
+
+// Consumers returns the consumers of the selected vhosts, including those of the migration.
+func (c *Client) Consumers(ctx context.Context) ([]Consumer, error) {
+	objects, err := c.inVhosts(ctx, c.list, "consumers", "")
+	var consumers []Consumer
+	for _, object := range objects {
+		consumers = append(consumers, Consumer{
+			Queue: nameOf(object.Get("queue")), Tag: object.Get("consumer_tag").Str, Exclusive: object.Get("exclusive").Bool(),
+			Connection: object.Get("channel_details.connection_name").Str,
+		})
+	}
+	return consumers, err
+}

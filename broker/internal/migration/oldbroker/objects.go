@@ -1,0 +1,157 @@
+package oldbroker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+const (
+	queueColumns = "name,vhost,type,durable,auto_delete,exclusive,arguments,effective_policy_definition,state," +
+		"consumers,messages_ready,messages_unacknowledged,message_bytes,ready,unacked,total_bytes"
+	exchangeColumns = "name,vhost,type,durable,auto_delete,internal,arguments,messages_delayed"
+)
+
+// Queue is a queue of the old broker.
+type Queue struct {
+	httpapi.QueueName
+	Type                           string // such as "classic", "quorum" or "stream"
+	Durable, AutoDelete, Exclusive bool
+	// Arguments are the declared arguments, and Policy holds the settings that policies add. Their
+	// numbers have the type json.Number.
+	Arguments, Policy map[string]any
+	State             string // "" if unknown
+
+	// Counted is false if the old broker gave no counts. RabbitMQ has none for a queue that is new or
+	// down. Zero counts then don't mean that the queue is empty.
+	Counted bool
+	// Unacked and Bytes are always 0 with AMQP alone. Consumers includes those of the migration.
+	Ready, Unacked, Bytes uint64
+	Consumers             int
+}
+
+// IsBridged reports whether a migration brings the queue's messages.
+func (q *Queue) IsBridged() bool {
+	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum")
+}
+
+// Setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.
+func (q *Queue) Setting(name string) any {
+	if value, ok := q.Arguments["x-"+name]; ok {
+		return value
+	}
+	return q.Policy[name]
+}
+
+func queueOf(object gjson.Result) Queue {
+	either := func(field, inLavinMQ string) gjson.Result {
+		if value := object.Get(field); value.Type == gjson.Number {
+			return value
+		}
+		return object.Get(inLavinMQ)
+	}
+	ready := either("messages_ready", "ready")
+	return Queue{
+		QueueName: nameOf(object), State: object.Get("state").Str,
+		Type:    cmp.Or(object.Get("arguments.x-queue-type").Str, object.Get("type").Str, "classic"),
+		Durable: object.Get("durable").Type != gjson.False, AutoDelete: object.Get("auto_delete").Bool(), Exclusive: object.Get("exclusive").Bool(),
+		Arguments: tableOf(object.Get("arguments")), Policy: tableOf(object.Get("effective_policy_definition")),
+		Counted: ready.Type == gjson.Number, Ready: ready.Uint(), Unacked: either("messages_unacknowledged", "unacked").Uint(),
+		Bytes: either("message_bytes", "total_bytes").Uint(), Consumers: int(object.Get("consumers").Int()),
+	}
+}
+
+// Queues returns the queues of the selected vhosts, sorted, without the migration's own queues. With
+// AMQP alone, it opens a connection to each vhost, and returns those of the supplied queues that exist.
+func (c *Client) Queues(ctx context.Context) (queues []Queue, err error) {
+	objects := c.given["queues"]
+	if c.HasAPI() {
+		if objects, err = c.inVhosts(ctx, c.pagedList, "queues", queueColumns); err != nil {
+			return nil, err
+		}
+	}
+	for _, object := range objects {
+		queues = append(queues, queueOf(object))
+	}
+	slices.SortFunc(queues, func(a, b Queue) int { return a.Compare(b.QueueName) })
+	if c.HasAPI() {
+		return queues, nil
+	}
+	for i := 0; i < len(queues); {
+		first := i
+		for i < len(queues) && queues[i].Vhost == queues[first].Vhost {
+			i++
+		}
+		if err := c.count(ctx, queues[first:i]); err != nil {
+			return nil, err
+		}
+	}
+	return slices.DeleteFunc(queues, func(q Queue) bool { return !q.Counted }), nil
+}
+
+// count fills in the counts of queues of one vhost by passive declares. A missing queue stays uncounted.
+func (c *Client) count(ctx context.Context, queues []Queue) error {
+	end, err := c.dial(ctx, queues[0].Vhost)
+	if err != nil {
+		return err
+	}
+	defer end.Close()
+	for i := range queues {
+		q := &queues[i]
+		ready, consumers, exists, err := end.CountQueue(q.Name)
+		if err != nil {
+			return fmt.Errorf("counting queue %q: %w", q.Name, err)
+		}
+		q.Ready, q.Consumers, q.Counted = uint64(ready), consumers, exists
+	}
+	return nil
+}
+
+// Exchange is an exchange of the old broker.
+type Exchange struct {
+	httpapi.QueueName
+	Type                          string
+	Durable, AutoDelete, Internal bool
+	Arguments                     map[string]any
+	// Delayed is the number of messages that wait inside an exchange of type x-delayed-message.
+	Delayed uint64
+}
+
+// Exchanges returns the exchanges of the selected vhosts, without the migration's own exchanges.
+func (c *Client) Exchanges(ctx context.Context) (exchanges []Exchange, err error) {
+	objects := c.given["exchanges"]
+	if c.HasAPI() {
+		objects, err = c.inVhosts(ctx, c.pagedList, "exchanges", exchangeColumns)
+	}
+	for _, x := range objects {
+		exchanges = append(exchanges, Exchange{
+			QueueName: nameOf(x), Type: x.Get("type").Str, Arguments: tableOf(x.Get("arguments")), Delayed: x.Get("messages_delayed").Uint(),
+			Durable: x.Get("durable").Type != gjson.False, AutoDelete: x.Get("auto_delete").Bool(), Internal: x.Get("internal").Bool(),
+		})
+	}
+	return exchanges, err
+}
+
+// Bindings returns the bindings of the selected vhosts, including those of exclusive queues. It omits
+// the bindings of the default exchange and of the migration's own objects.
+func (c *Client) Bindings(ctx context.Context) (bindings []httpapi.Binding, err error) {
+	objects := c.given["bindings"]
+	if c.HasAPI() {
+		objects, err = c.inVhosts(ctx, c.list, "bindings", "")
+	}
+	for _, b := range objects {
+		if b.Get("source").Str != "" {
+			bindings = append(bindings, httpapi.Binding{
+				Vhost: b.Get("vhost").Str, Source: b.Get("source").Str, Destination: b.Get("destination").Str,
+				DestinationType: b.Get("destination_type").Str, RoutingKey: b.Get("routing_key").Str,
+				Arguments: tableOf(b.Get("arguments")), PropertiesKey: b.Get("properties_key").Str,
+			})
+		}
+	}
+	return bindings, err
+}
