@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Link is the status of a shovel, a federation link or a move. It is a MirrorMQ extension. No field
+// Link is the status of a shovel, a federation link, a move or a migration. It is a MirrorMQ extension. No field
 // ever holds a password.
 type Link struct {
 	Vhost    string `json:"vhost"`
-	Kind     string `json:"kind"`               // LinkShovel, LinkExchange, LinkQueue or LinkMove
+	Kind     string `json:"kind"`               // LinkShovel, LinkExchange, LinkQueue, LinkMove or LinkMigration
 	Name     string `json:"name"`               // of the shovel, the move, or the federated exchange or queue
 	Upstream string `json:"upstream,omitempty"` // federation only
 	Node     string `json:"node"`               // the broker that the link is assigned to; "" if none
@@ -44,10 +44,11 @@ type LinkEnd struct {
 
 // The kinds of links.
 const (
-	LinkShovel   = "shovel"
-	LinkExchange = "exchange" // a federated exchange
-	LinkQueue    = "queue"    // a federated queue
-	LinkMove     = "move"
+	LinkShovel    = "shovel"
+	LinkExchange  = "exchange" // a federated exchange
+	LinkQueue     = "queue"    // a federated queue
+	LinkMove      = "move"
+	LinkMigration = "migration" // belongs to no vhost
 )
 
 // The states of a link.

@@ -46,6 +46,7 @@ var below = map[string][]string{
 	"broker/internal/migration/copier": {"definitions", "links", "metadata", "raftgroup"},
 	"broker/internal/metrics":          {},
 	"broker/internal/links":            {},
+	"broker/internal/migration":        {"links", "migration/copier", "migration/oldbroker"},
 	"broker/internal/admin":            {"backups", "definitions", "links", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
 

@@ -93,6 +93,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 	s.checkpointBindings(w, names, queues)
 	s.checkpointUsers(w)
 	s.checkpointLinks(w)
+	s.checkpointMigration(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
 		b = binary.AppendUvarint(append(b[:0], byte(opSession)), uint64(id))
 		b = binary.AppendUvarint(b, s.sessions[id])
@@ -275,7 +276,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		q.Arrival = r.Uvarint()
 		return r.Done(ErrMalformed)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
-		opPutOwnedParameter, opAssignLink, opWithdrawBroker:
+		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

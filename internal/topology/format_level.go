@@ -39,6 +39,7 @@ import (
 //	3   release 0.3.0:
 //	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
 //	    moves of messages (move.go), and Queue.Arrival
+//	    migrations (migration.go)
 //	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
 const FormatLevel = 3
 

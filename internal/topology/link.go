@@ -15,10 +15,11 @@ const LinkLevel = 3
 
 // These are the kinds of links.
 const (
-	ShovelLink   = "shovel"
-	ExchangeLink = "exchange" // a federated exchange
-	QueueLink    = "queue"    // a federated queue
-	MoveLink     = "move"
+	ShovelLink    = "shovel"
+	ExchangeLink  = "exchange" // a federated exchange
+	QueueLink     = "queue"    // a federated queue
+	MoveLink      = "move"
+	MigrationLink = "migration"
 )
 
 // These are the components of the parameters that define links.
@@ -26,10 +27,11 @@ const (
 	ShovelComponent      = "shovel"
 	UpstreamComponent    = "federation-upstream"
 	UpstreamSetComponent = "federation-upstream-set"
-	MoveComponent        = "mirrormq-move" // reserved; older releases let users store any component
+	MoveComponent        = "mirrormq-move"      // reserved; older releases let users store any component
+	MigrationComponent   = "mirrormq-migration" // reserved; see migration.go
 )
 
-// LinkID identifies a link: a shovel, a federation link or a move.
+// LinkID identifies a link: a shovel, a federation link, a move or the migration.
 type LinkID struct {
 	Vhost string
 	Kind  string

@@ -52,6 +52,8 @@ const (
 	opWithdrawBroker     opCode = 41
 	opUpdateMove         opCode = 42
 	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
+	opSwapMigration      opCode = 44
+	opPutMigrationValue  opCode = 45
 )
 
 // op is one change, decoded.
@@ -149,6 +151,10 @@ func parseLaterOp(code opCode, r *varint.Reader) op {
 		return deleteRevision{parseParameter(r), r.Uvarint()}
 	case opUpdateMove:
 		return updateMove{parseParameter(r), r.Text()}
+	case opSwapMigration:
+		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
+	case opPutMigrationValue:
+		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
 	case opAssignLink:
 		return parseAssignLink(r)
 	case opWithdrawBroker:

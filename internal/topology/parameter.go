@@ -51,6 +51,9 @@ func (s *State) parametersOf(p *Parameter) map[parameterKey]storedParameter {
 	if p.IsGlobal() {
 		return s.parameters
 	}
+	if p.Vhost == "" && p.Component == MigrationComponent && p.Name == MigrationRecord && len(s.migration) > 0 {
+		return s.migration
+	}
 	if h := s.vhosts[p.Vhost]; h != nil {
 		return h.parameters
 	}

@@ -24,6 +24,7 @@ func (s *State) disown(selected func(owner string) bool) {
 		}
 	}
 	clearIn(s.parameters)
+	clearIn(s.migration)
 	for _, h := range s.vhosts {
 		clearIn(h.parameters)
 	}

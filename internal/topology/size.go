@@ -28,7 +28,7 @@ func (s *State) Size() (size int64) {
 		}
 		size += parametersSize(h.parameters)
 	}
-	size += parametersSize(s.parameters) + assignmentSize*int64(len(s.links.assigned))
+	size += parametersSize(s.parameters) + parametersSize(s.migration) + assignmentSize*int64(len(s.links.assigned))
 	return size
 }
 

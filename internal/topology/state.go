@@ -33,6 +33,7 @@ type State struct {
 	restarts    uint64
 	hadPolicies bool
 	parameters  map[parameterKey]storedParameter // the global parameters
+	migration   map[parameterKey]storedParameter // see migration.go
 	links       links
 	members     *Members
 	definitions string // see Definitions
@@ -61,6 +62,7 @@ func empty() *State {
 		owned:      make(map[string]map[entry.QueueID]*Queue),
 		inGroup:    make(map[entry.GroupID]int),
 		parameters: make(map[parameterKey]storedParameter),
+		migration:  make(map[parameterKey]storedParameter),
 		links:      links{assigned: make(map[LinkID]Assignment), withdrawn: make(map[string]bool)},
 		relocating: make(map[entry.QueueID]*Queue),
 	}

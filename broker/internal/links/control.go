@@ -82,7 +82,7 @@ func (e *Engine) Restart(ctx context.Context, id topology.LinkID, user string, i
 // adopt makes user the owner of the parameter with the given key.
 func (e *Engine) adopt(ctx context.Context, key topology.Parameter, user string) error {
 	var stored topology.Parameter
-	e.config.Metadata.View(func(s *topology.State) { stored = topology.ByKey(s.Parameters())[key.Key()] })
+	e.config.Metadata.View(func(s *topology.State) { stored = topology.ByKey(append(s.Parameters(), s.Migration()))[key.Key()] })
 	stored.Owner = user
 	results, err := e.config.Metadata.Change(ctx, topology.AppendAdoptParameter(nil, stored))
 	switch {

@@ -22,6 +22,9 @@ import (
 // maxName is the length of an AMQP short string, which holds the names of queues and exchanges.
 const maxName = 255
 
+// MigrationConnection is the name that a migration gives its connections, on both sides.
+const MigrationConnection = "MirrorMQ migration"
+
 // End is a link's AMQP 0-9-1 connection to one broker.
 type End struct {
 	// Connection.Properties holds the broker's server properties.
@@ -45,6 +48,14 @@ type End struct {
 // The caller must close the End. Once ctx has ended, every call on the End returns within closeTimeout.
 func (a *Attempt) Dial(ctx context.Context, uris []string) (*End, error) {
 	return dialAny(ctx, uris, a.dial)
+}
+
+// DialVhost is like Dial, but connects to the given vhost, whichever vhost the URIs name.
+func (a *Attempt) DialVhost(ctx context.Context, uris []string, vhost string) (*End, error) {
+	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) {
+		e.vhost = vhost
+		return a.dial(ctx, e)
+	})
 }
 
 // dialAny returns the first connection that succeeds. Its error lists the failures in a fixed order,
@@ -164,6 +175,9 @@ func (a *Attempt) connectionName() string {
 	}
 	if a.ID.Kind == httpapi.LinkShovel {
 		return "Shovel " + a.ID.Name
+	}
+	if a.ID.Kind == httpapi.LinkMigration {
+		return MigrationConnection
 	}
 	return fmt.Sprintf("Federation link (upstream: %s, %s: %s)", a.ID.Upstream, a.ID.Kind, a.ID.Name)
 }

@@ -42,6 +42,8 @@ type HostConfig struct {
 	Replica Replica
 	// Serves reports whether this broker serves clients. Only such a broker runs links.
 	Serves func() bool
+	// PlanMore, if not nil, returns further links. It has the same duties as Plan.
+	PlanMore func(*topology.State) []Spec
 }
 
 // Engine runs the links that are assigned to this broker. On the topology's leader it also assigns
@@ -74,7 +76,10 @@ type Engine struct {
 
 // Start returns an engine that runs until ctx ends or Stop is called. The caller must call Stop.
 func Start(ctx context.Context, config Config, host HostConfig) *Engine {
-	return start(ctx, config, host, Plan)
+	if host.PlanMore == nil {
+		return start(ctx, config, host, Plan)
+	}
+	return start(ctx, config, host, func(s *topology.State) []Spec { return append(Plan(s), host.PlanMore(s)...) })
 }
 
 func start(ctx context.Context, config Config, host HostConfig, plan func(*topology.State) []Spec) *Engine {

@@ -37,6 +37,8 @@ func (s *Spec) parameter() topology.Parameter {
 		p.Component, p.Name = topology.UpstreamComponent, s.ID.Upstream
 	case s.ID.Kind == topology.MoveLink:
 		p.Component = topology.MoveComponent
+	case s.ID.Kind == topology.MigrationLink:
+		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
 	}
 	return p
 }

@@ -1,0 +1,82 @@
+// Package migration tests migrations with whole brokers. A second MirrorMQ plays the old broker.
+package migration
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
+
+// quietMillis shortens all intervals of a migration to a twentieth.
+const quietMillis = 500
+
+// sides holds the two brokers of a migration. A test may change the field source before it starts
+// the migration.
+type sides struct {
+	t         *testing.T
+	old, here *broker.Broker
+	source    httpapi.MigrationSource
+}
+
+func startSides(t *testing.T) *sides {
+	t.Helper()
+	old, _ := bt.StartBroker(t, func(c *broker.Config) { c.Name, c.Groups = "old", 1 })
+	here, _ := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 1 })
+	return &sides{t: t, old: old, here: here, source: sourceOf(old)}
+}
+
+func sourceOf(old *broker.Broker) httpapi.MigrationSource {
+	return httpapi.MigrationSource{
+		URIs: []string{"amqp://guest:guest@" + old.AMQPAddr().String()}, API: "http://guest:guest@" + old.HTTPAddr().String(),
+		QuietMillis: quietMillis,
+	}
+}
+
+// body returns the source as JSON.
+func (s *sides) body() string { return string(bt.ValueOf[[]byte](s.t)(json.Marshal(s.source))) }
+
+// start starts the migration, and waits until the step make is over.
+func (s *sides) start() httpapi.Migration {
+	s.t.Helper()
+	bt.Request(s.t, s.here, bt.Guest, "PUT", "migration", s.body(), 200)
+	return s.await("the end of the step make", func(m httpapi.Migration) bool { return m.Step != httpapi.StepMake })
+}
+
+// request sends "drain", "finish", "back" or "forward", which may have a query.
+func (s *sides) request(action string) {
+	s.t.Helper()
+	bt.Request(s.t, s.here, bt.Guest, "POST", "migration/"+action, "", 200)
+}
+
+func (s *sides) status() httpapi.Migration {
+	s.t.Helper()
+	return bt.Get[httpapi.Migration](s.t, s.here, "migration")
+}
+
+// await returns the first status that satisfies a condition.
+func (s *sides) await(what string, holds func(httpapi.Migration) bool) httpapi.Migration {
+	s.t.Helper()
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
+	for end := time.Now().Add(bt.Timeout); ; <-ticker.C {
+		m := s.status()
+		if holds(m) {
+			return m
+		}
+		if time.Now().After(end) {
+			s.t.Fatalf("expected %s, got %+v", what, m)
+		}
+	}
+}
+
+func (s *sides) awaitStep(step string) httpapi.Migration {
+	s.t.Helper()
+	return s.await("the step "+step, func(m httpapi.Migration) bool { return m.Step == step })
+}
