@@ -157,7 +157,8 @@ type dispatchQueue struct {
 	serviceQueue []*consumerList
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // number of attached consumers
-	exclusive    bool        // the queue's only consumer is exclusive
+	exclusive    bool        // the queue has an exclusive consumer
+	bridges      int         // the number of consumers with BridgePriority
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 

@@ -75,6 +75,10 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	return d
 }
 
+// BridgePriority is the priority of a migration's consumer, which takes the messages that no client
+// takes. Such a consumer does not keep a client from consuming exclusively.
+const BridgePriority = RelocationPriority + 1
+
 // Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. ErrExclusiveUse
 // is also returned if the consumer is exclusive and the queue is in single-active-consumer mode.
 func (d *Dispatcher) Attach(spec Consumer) error {
@@ -85,13 +89,15 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	if dq == nil {
 		return ErrNoQueue
 	}
-	if dq.exclusive || spec.Exclusive && (dq.attached > 0 || dq.singleActive()) {
+	if dq.exclusive || spec.Exclusive && (dq.attached > dq.bridges || dq.singleActive()) {
 		return ErrExclusiveUse
 	}
 	c := &consumer{Consumer: spec, queue: dq, channel: d.channel(spec.Channel)}
 	d.addConsumer(c)
 	d.consumers[spec.ID] = c
-	dq.attached++
+	if dq.attached++; spec.Priority == BridgePriority {
+		dq.bridges++
+	}
 	dq.exclusive = spec.Exclusive
 	for rank := range dq.ranks() {
 		l := dq.levelAt(rank)
@@ -114,7 +120,12 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	c.leaveList() // If c was woken (see Dispatcher.wake), wakeNext will wake the channel's next consumer instead.
 	d.noteUnackedChange(c.queue)
 	c.queue.attached--
-	c.queue.exclusive = false
+	if c.Exclusive {
+		c.queue.exclusive = false
+	}
+	if c.Priority == BridgePriority {
+		c.queue.bridges--
+	}
 	if c.queue.active == c {
 		d.replaceActive(c.queue)
 	}

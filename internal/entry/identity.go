@@ -28,6 +28,16 @@ const (
 	LinkProducerPrefix = "mirrormq-link/"
 )
 
+// These names let a migration pass a message into a queue unchanged. The server honours them only on
+// a link's in-process connection.
+const (
+	// BridgeProperty is a boolean client property of a migration's connections.
+	BridgeProperty = "mirrormq_bridge"
+	// BridgeHeader is a table in a publish to the default exchange. The server removes the header, and
+	// stores the message with the table's "exchange", "key" and "deliveries".
+	BridgeHeader = "x-mirrormq-bridge"
+)
+
 // Identity tells a message apart from all other messages of all clusters. A message keeps its
 // Identity until its queue is relocated.
 //

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -159,7 +158,7 @@ func keptArguments(arguments amqp.Table) amqp.Table {
 // consumerPriority returns the argument x-priority, or 0 if it is absent.
 func consumerPriority(arguments amqp.Table) int32 {
 	n, _ := amqp.Integer(arguments["x-priority"])
-	return int32(min(max(n, gateway.RelocationPriority+1), 1<<31-1))
+	return int32(min(max(n, queue.BridgePriority+1), 1<<31-1))
 }
 
 // basicCancel detaches a consumer. Cancel-ok follows the consumer's last delivery. Unacked

@@ -84,7 +84,7 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, 
 		b.ops = raftgroup.TakeOps()
 	}
 	b.ops = b.conn.appendProducer(b.ops, o, r, t)
-	b.ops = queueargs.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
+	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
 	b.markDirty()

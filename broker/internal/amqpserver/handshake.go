@@ -43,6 +43,7 @@ type capabilities struct {
 	cancelNotify bool // basic.cancel from the broker (consumer_cancel_notify)
 	authFailure  bool // connection.close after a refused login (authentication_failure_close)
 	link         bool // the client is a link: see entry.LinkProperty
+	bridge       bool // the client is a migration of this broker: see bridged.go
 }
 
 func clientCapabilities(properties amqp.Table) capabilities {
@@ -51,7 +52,7 @@ func clientCapabilities(properties amqp.Table) capabilities {
 		yes, _ := table[name].(bool)
 		return yes
 	}
-	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close"), properties[entry.LinkProperty] == true}
+	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close"), properties[entry.LinkProperty] == true, false}
 }
 
 // clientName returns the client's connection name or product, for the log.
@@ -234,6 +235,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 	}
 	s := &c.session
 	s.properties, s.mechanism, s.can = ok.ClientProperties, ok.Mechanism, clientCapabilities(ok.ClientProperties)
+	s.can.bridge = c.isLocalLink() && ok.ClientProperties[entry.BridgeProperty] == true
 	user, password, known, err := credentials(ok.Mechanism, ok.Response)
 	switch {
 	case !known:

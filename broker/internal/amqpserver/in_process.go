@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // Connect opens an in-process connection for a client of the HTTP API. The API has already
@@ -29,6 +31,11 @@ func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
 func (c *connection) isInProcess() bool {
 	_, is := c.socket.(inProcessConn)
 	return is
+}
+
+// isLocalLink reports whether the connection belongs to a link that runs on this broker.
+func (c *connection) isLocalLink() bool {
+	return c.isInProcess() && c.socket.RemoteAddr().Network() == entry.LinkNetwork
 }
 
 // quietHandler logs records below Warn only if debug logging is on. It is used for the local ends of

@@ -15,7 +15,7 @@ func (c *connection) checkProperties(properties amqp.RawProperties) error {
 	if properties.Flags()&(amqp.FlagExpiration|amqp.FlagUserID) == 0 {
 		return nil
 	}
-	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.impersonator() {
+	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.session.can.bridge && !c.impersonator() {
 		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user)
 	}
 	if expiration, ok := properties.Expiration(); ok {

@@ -161,6 +161,9 @@ func (ch *channel) contentHeader(payload []byte) error {
 			return err
 		}
 	}
+	if c.session.can.bridge && len(in.route.exchange) == 0 {
+		properties, more = ch.takeBridgeHeader(properties), nil
+	}
 	if in.route.byHeaders || len(more) > 0 {
 		if in.route, err = c.routes.ofMessage(c, in.route, more, properties); err != nil {
 			return err
@@ -234,7 +237,7 @@ func (ch *channel) assemble() {
 	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
 		in.target = &in.route.targets[0]
 		in.assembled = ch.conn.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target)
-		in.assembled = queueargs.AppendPublish(in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
+		in.assembled = in.options.AppendPublish(in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
 	default:
 		in.assembled = make([]byte, 0, min(in.size, flushBytes))
 	}

@@ -236,7 +236,7 @@ func (s *consumer) transferTag(next *consumer) bool {
 func (s *consumer) spec() queue.Consumer {
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
-		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: consumerPriority(s.arguments),
+		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
 	}
 }
 

@@ -232,7 +232,7 @@ func (s *Server) newConnection(socket net.Conn) *connection {
 		log: s.log.With("connection", name), reader: amqp.NewReader(socket, handshakeFrameMax),
 		writerDone: make(chan struct{}), slot: slots.Slot{Of: s.slots},
 	}
-	if c.isInProcess() && socket.RemoteAddr().Network() == entry.LinkNetwork {
+	if c.isLocalLink() {
 		c.log = slog.New(quietHandler{c.log.Handler()})
 	}
 	c.outbox.init()

@@ -28,6 +28,8 @@ type PublishOptions struct {
 	// Rewrites is set if the broker must rewrite the headers, because the publish has a CC, BCC or
 	// x-death header. See MoreKeys and MarkDeaths.
 	Rewrites bool
+	// Restored is set for a message that was in the queue's counterpart at another broker.
+	Restored *Restored
 }
 
 // ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives

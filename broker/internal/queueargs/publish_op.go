@@ -18,6 +18,49 @@ func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties
 	return entry.AppendContentHead(appendEnqueue(ops, queues, visible, size), exchange, key, properties)
 }
 
+// Restored describes a message that a migration passes with the op queue.Restored. That op carries a
+// delivery count, and length limits never refuse it.
+type Restored struct {
+	// Deliveries counts the earlier deliveries. A count above 0 marks the message as redelivered.
+	Deliveries uint32
+	// Expires and MessageTTL are the queue's settings. A restored message does not inherit them, so its
+	// op has to hold the TTL.
+	Expires    bool
+	MessageTTL time.Duration
+}
+
+// AppendPublish is like the function AppendPublish, and also applies o.Restored.
+func (o *PublishOptions) AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
+	if o.Restored == nil {
+		return AppendPublish(ops, queues, exchange, key, properties, body)
+	}
+	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
+	return entry.AppendContentHead(o.Restored.appendEnqueue(ops, queues, properties, size), exchange, key, properties)
+}
+
+func (r *Restored) appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
+	// The op's own redelivered flag stays unset, because it would mark all waiting messages too.
+	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: r.Deliveries})
+	if own, expires := expiration(properties); !r.Expires || expires && own < r.MessageTTL {
+		return appendEnqueue(ops, queues, properties, size)
+	}
+	if priority := properties.Priority(); priority > 0 {
+		ops = queue.AppendPriority(ops, priority)
+	}
+	return queue.AppendEnqueueExpiring(ops, r.MessageTTL, queues, size)
+}
+
+// expiration returns the TTL from a message's properties. Package amqpserver has already refused
+// publishes with an invalid expiration.
+func expiration(properties amqp.RawProperties) (ttl time.Duration, expires bool) {
+	text, ok := properties.Expiration()
+	if !ok {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(string(text), 10, 64)
+	return time.Duration(n) * time.Millisecond, err == nil
+}
+
 // appendEnqueue appends an enqueue op with the priority and expiration from the message's
 // properties. The caller appends the content, which is size bytes long.
 func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
@@ -25,11 +68,8 @@ func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProper
 		ops = queue.AppendPriority(ops, priority)
 	}
 	if properties.Flags()&amqp.FlagExpiration != 0 {
-		if text, ok := properties.Expiration(); ok {
-			// The error can be ignored: amqpserver has already refused publishes with an invalid expiration.
-			if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
-				return queue.AppendEnqueueExpiring(ops, time.Duration(n)*time.Millisecond, queues, size)
-			}
+		if ttl, expires := expiration(properties); expires {
+			return queue.AppendEnqueueExpiring(ops, ttl, queues, size)
 		}
 	}
 	return queue.AppendEnqueue(ops, queues, size)
