@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -35,6 +36,10 @@ type End struct {
 	Vhost   string
 	User    string
 	Local   bool // whether the connection goes to this broker, without a socket
+
+	// Shared says that several pumps use the connection at once. A pump that fails then leaves the
+	// connection open. Set the field before the first pump runs.
+	Shared bool
 
 	socket       *socket
 	stop         func() bool // cancels socket.closeAfter
@@ -93,6 +98,9 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
 	}
 	if end.Local {
+		if a.ID.Kind == "migration" {
+			config.Properties[entry.BridgeProperty] = true
+		}
 		end.User, config.SASL = a.Owner, []amqp.Authentication{&amqp.PlainAuth{Username: a.Owner}}
 	}
 	var err error
@@ -215,6 +223,14 @@ func (e *End) Close() {
 	e.stop()
 	_ = e.socket.within(closeTimeout, e.Connection.Close) // The connection may have failed already.
 	e.socket.Close()
+}
+
+// closeChannel closes one channel. If the broker does not answer in time, closeChannel closes the socket.
+func (e *End) closeChannel(ch *amqp.Channel, timeout time.Duration) error {
+	if e.Shared {
+		timeout = lastAckTimeout
+	}
+	return e.socket.within(timeout, ch.Close)
 }
 
 // EnsureQueue returns the number of ready messages in a queue. If the queue does not exist and declare

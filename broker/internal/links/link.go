@@ -116,7 +116,8 @@ type Attempt struct {
 	// remoteName is set only by Remote.Dial, which connects without a link. It names the connection.
 	remoteName string
 
-	onRunning func() // may be nil
+	onRunning func()   // may be nil
+	whole     *Attempt // the attempt that this one is a part of, or nil
 	passed    atomic.Uint64
 	mu        struct {
 		sync.Mutex
@@ -138,7 +139,25 @@ func (a *Attempt) Running(exactlyOnce bool) {
 }
 
 // Passed adds to the count of messages that have reached the destination.
-func (a *Attempt) Passed(messages int) { a.passed.Add(uint64(messages)) }
+func (a *Attempt) Passed(messages int) {
+	for ; a != nil; a = a.whole {
+		a.passed.Add(uint64(messages))
+	}
+}
+
+// Part returns an attempt for one of several pumps of a link. The part has a status of its own, and
+// its messages also count for the link.
+func (a *Attempt) Part(vhost, name string) *Attempt {
+	part := &Attempt{ID: a.ID, Owner: a.Owner, Config: a.Config, whole: a}
+	part.ID.Vhost, part.ID.Name = vhost, name
+	return part
+}
+
+// Progress returns how many messages have reached the destination, and why the pump waits, if it does.
+func (a *Attempt) Progress() (passed uint64, reason string) {
+	status := a.status()
+	return status.Passed, status.Reason
+}
 
 // Update changes the link's status. The callback must not block.
 func (a *Attempt) Update(change func(*httpapi.Link)) {

@@ -41,6 +41,8 @@ type Pump struct {
 	// ConsumerTag defaults to the link's name.
 	ConsumerTag       string
 	ConsumerArguments amqp.Table
+	// Exclusive makes the source refuse other consumers while the pump consumes.
+	Exclusive bool
 	// Prefetch bounds the unacked messages; 0 means maxPrefetch.
 	Prefetch int
 	AckMode  AckMode
@@ -56,6 +58,9 @@ type Pump struct {
 	// shares its headers, which may be nil. If Rewrite returns false, the message is acked and dropped.
 	// Rewrite runs on a goroutine of the pump, one message at a time.
 	Rewrite func(d *amqp.Delivery, out *Outgoing) (pass bool)
+	// Repeat, if not nil, may change a message that the pump publishes again. The destination has not
+	// confirmed the earlier publish, but may have stored it.
+	Repeat func(out *Outgoing)
 	// Check, if not nil, is called before each batch of messages. Its error ends Run.
 	Check func() error
 	// Redeclare, if not nil, is called when the default exchange returns a message because its queue is

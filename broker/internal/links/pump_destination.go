@@ -136,7 +136,11 @@ func (p *publisher) takeReturns(messages []*message) (reason string, err error) 
 }
 
 func (p *publisher) close() {
-	_ = p.end.socket.within(closeTimeout, p.Close) // The channel may have failed already.
+	_ = p.end.closeChannel(p.Channel, closeTimeout) // The channel may have failed already.
 }
 
-func (p *publisher) abort() { p.end.socket.Close() }
+func (p *publisher) abort() {
+	if !p.end.Shared {
+		p.end.socket.Close()
+	}
+}

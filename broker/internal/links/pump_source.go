@@ -45,7 +45,7 @@ func (c *consumer) consume(prefetch int) (<-chan *message, error) {
 	if err := c.Qos(prefetch, 0, false); err != nil {
 		return nil, c.explain(err)
 	}
-	deliveries, err := c.Consume(c.pump.Queue, c.tag, false, false, false, false, c.once.consumerArguments(c.pump.ConsumerArguments))
+	deliveries, err := c.Consume(c.pump.Queue, c.tag, false, c.pump.Exclusive, false, false, c.once.consumerArguments(c.pump.ConsumerArguments))
 	if err != nil {
 		return nil, c.explain(err)
 	}
@@ -166,7 +166,7 @@ func (c *consumer) close(finished bool) error {
 	if err := c.failure(); err != nil {
 		return err
 	}
-	return c.end.Explain(c.end.socket.within(sourceCloseTimeout(finished), c.Close))
+	return c.end.Explain(c.end.closeChannel(c.Channel, sourceCloseTimeout(finished)))
 }
 
 func sourceCloseTimeout(finished bool) time.Duration {

@@ -250,6 +250,9 @@ func (t *transfer) publish(batch []*message) error {
 		return nil
 	}
 	for _, m := range batch {
+		if m.confirm != nil && !m.returned && !m.dropped && t.Repeat != nil {
+			t.Repeat(&m.out)
+		}
 		if m.confirm, m.returned = nil, false; m.dropped {
 			m.confirm = confirmed
 		}
