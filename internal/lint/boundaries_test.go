@@ -46,6 +46,7 @@ var below = map[string][]string{
 	"broker/internal/migration/copier": {"definitions", "links", "metadata", "raftgroup"},
 	"broker/internal/metrics":          {},
 	"broker/internal/links":            {},
+	"broker/internal/migration/bridge": {"links"},
 	"broker/internal/migration":        {"links", "migration/copier", "migration/oldbroker"},
 	"broker/internal/admin":            {"backups", "definitions", "links", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
@@ -72,11 +73,11 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 // fields of these structs and of every Config struct. All other structs may be used only through
 // their methods.
 var values = []string{
-	"alarms.Resources", "backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
+	"alarms.Resources", "backups.Options", "bridge.Counts", "bridge.Side", "bridge.Status", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
-	"links.NewMove", "listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
+	"links.NewMove", "listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions", "queueargs.Restored",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",
 	"raftgroup.CheckpointInfo", "raftgroup.Outcome", "raftgroup.Raft",
 	"raftgroup.Storage", "raftgroup.Submission",

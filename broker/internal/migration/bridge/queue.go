@@ -1,0 +1,145 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Counts holds what the bridge of a queue has done.
+type Counts struct {
+	// Moved and Returned count the messages that this cluster and the old broker have confirmed.
+	Moved, Returned uint64
+	// Twice is an upper bound of the extra copies that the bridge has caused. It counts the messages that
+	// passed with the redelivered flag, and those whose acks may have been lost.
+	Twice uint64
+}
+
+// Status is the state of one queue's bridge.
+type Status struct {
+	Queue string
+	Counts
+	Old, Here Side
+	// Checked is when the count of Old and Here began, and Mode was the mode at that time. Checked is zero
+	// before the first count, and after a count has failed.
+	Checked time.Time
+	Mode    Mode
+	// Missing says that the old broker has no such queue.
+	Missing bool
+	// InFlight counts the messages that have left one side, and that the other has not confirmed yet.
+	InFlight int
+	// Problem says why messages can't pass, or is "".
+	Problem string
+}
+
+// queue is the bridge of one queue.
+type queue struct {
+	name    string
+	ordered bool
+
+	// The sweeping goroutine owns these fields.
+	record     *topology.Queue // nil if the queue was deleted
+	mode       Mode
+	counting   retry
+	pumping    retry
+	haltedAt   int64 // the delivery limit that halted the bridge, or 0
+	losses     int64 // the number of consecutive workers that failed before they passed a message
+	recent     direction
+	recentTime time.Time
+
+	mu struct {
+		sync.Mutex
+		status Status // without the counts of the running worker, except for Twice
+		worker *worker
+		// Invariant: covered <= reserved, and the topology holds a Twice of at least covered.
+		reserved, covered         uint64
+		countProblem, pumpProblem string
+	}
+}
+
+// retry delays the next try after a failure.
+type retry struct {
+	pause time.Duration
+	at    time.Time
+}
+
+func (r *retry) failed(c *Config) {
+	r.pause = min(max(2*r.pause, c.Poll), c.MaxPause)
+	r.at = time.Now().Add(r.pause)
+}
+
+func (r *retry) due() bool { return !time.Now().Before(r.at) }
+
+func newQueue(name string, ordered bool, stored Counts) *queue {
+	q := &queue{name: name, ordered: ordered}
+	q.mu.status = Status{Queue: name, Counts: stored}
+	return q
+}
+
+// locked runs f with the queue's mutex held.
+func (q *queue) locked(f func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	f()
+}
+
+func (q *queue) worker() (w *worker) {
+	q.locked(func() { w = q.mu.worker })
+	return w
+}
+
+func (q *queue) status() Status {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.statusLocked()
+}
+
+// REQUIRES: mu held.
+func (q *queue) statusLocked() Status {
+	s := q.mu.status
+	if s.Problem = q.mu.countProblem; s.Problem == "" {
+		s.Problem = q.mu.pumpProblem
+	}
+	if w := q.mu.worker; w != nil {
+		passed, reason := w.part.Progress()
+		s.add(w.direction, passed)
+		if s.InFlight = int(w.taken - passed); reason != "" {
+			s.Problem = reason
+		}
+	}
+	return s
+}
+
+func (c *Counts) add(d direction, messages uint64) {
+	if d == toHere {
+		c.Moved += messages
+	} else {
+		c.Returned += messages
+	}
+}
+
+// reserve returns once the stored Twice covers the live count, and a whole prefetch of lost acks. It
+// stores ahead by the given number, so that few batches have to wait for a commit.
+func (q *queue) reserve(ctx context.Context, store func(context.Context, string) error, ahead uint64) error {
+	var target uint64
+	q.locked(func() {
+		if needed := q.mu.status.Twice + prefetch; needed > q.mu.covered {
+			target = needed + ahead
+			q.mu.reserved = max(q.mu.reserved, target)
+		}
+	})
+	if target == 0 {
+		return nil
+	}
+	if err := store(ctx, q.name); err != nil {
+		return fmt.Errorf("storing the counts of the queue: %w", err)
+	}
+	q.locked(func() { q.mu.covered = min(target, q.mu.reserved) })
+	return nil
+}
+
+// release lets the stored Twice fall to the live count. REQUIRES: mu held, and no message in flight.
+func (q *queue) release() { q.mu.reserved, q.mu.covered = 0, 0 }

@@ -1,0 +1,197 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	codec "github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// idlePolls is how many sweeps may skip the old broker's count of a queue that nobody uses here.
+const idlePolls = 5
+
+// visit counts a queue on both sides, and starts or stops its worker.
+func (s *session) visit(connected context.Context, q *queue) {
+	if mode := s.bridges.mode(); mode != q.mode {
+		q.mode, q.counting, q.pumping, q.haltedAt = mode, retry{}, retry{}, 0
+	}
+	w, wanted := q.worker(), nowhere
+	if q.record == nil {
+		if w != nil {
+			w.halt()
+		}
+		return
+	}
+	now := situation{mode: q.mode, ordered: q.ordered, workers: len(s.workers)}
+	now.single = q.record.Arguments["x-single-active-consumer"] == true
+	now.expiring = q.record.Argument("x-expires") != nil || q.record.Argument("x-message-ttl") != nil
+	if w != nil {
+		now.current, now.busy = w.direction, q.status().InFlight > 0
+	}
+	if time.Since(q.recentTime) < s.config.Turn {
+		now.recent = q.recent
+	}
+	if s.count(q, w, &now) {
+		wanted = now.wanted()
+	}
+	switch {
+	case w != nil:
+		if wanted != w.direction || wanted == toHere && w.onDemand == q.mode.drains() {
+			w.halt()
+		}
+	case q.haltedAt > 0 && q.haltedAt == q.deliveryLimit():
+	case wanted == nowhere:
+		q.locked(func() { q.mu.pumpProblem = "" })
+	case q.pumping.due():
+		q.haltedAt = 0
+		// A queue with a single active consumer refuses an exclusive one.
+		if err := s.start(connected, q, wanted, q.ordered && !now.single); err != nil {
+			s.fail(q, err.Error())
+		}
+	}
+}
+
+// count fills in a queue's counts on both sides, and reports whether they are known.
+func (s *session) count(q *queue, w *worker, now *situation) bool {
+	start, before := time.Now(), q.status()
+	var runs uint64
+	if w != nil {
+		runs = w.runs.Load()
+	}
+	if !q.counting.due() {
+		if now.expiring && !before.Missing {
+			_, _ = s.here.count(q.name) // The queue must not expire here while it is down at the old broker.
+		}
+		return false
+	}
+	var err error
+	now.here, err = s.here.count(q.name)
+	unused := err == nil && w == nil && now.here == Side{} && before.Here == Side{} && !now.expiring && !q.mode.drains()
+	if unused && before.Mode == q.mode && start.Sub(before.Checked) < idlePolls*s.config.Poll {
+		return false
+	}
+	missing := false
+	if err == nil {
+		now.old, err = s.old.count(q.name)
+		missing = errors.Is(err, errMissing)
+	}
+	if w != nil && (runs%2 == 1 || w.runs.Load() != runs) {
+		source := &now.old
+		if w.direction == toOld {
+			source = &now.here
+		}
+		source.Consumers = max(source.Consumers-1, 0)
+	}
+	if err == nil {
+		q.counting = retry{}
+	} else if q.counting.failed(s.config); missing && (now.here != Side{} || q.mode.drains()) {
+		q.counting.pause = min(q.counting.pause, s.config.Turn/4) // A client may declare the queue at any time.
+	}
+	q.locked(func() {
+		status := &q.mu.status
+		status.Checked, status.Mode, status.Missing, q.mu.countProblem = start, q.mode, missing, ""
+		if err == nil || missing {
+			status.Old, status.Here = now.old, now.here
+		} else {
+			status.Checked, q.mu.countProblem = time.Time{}, err.Error()
+		}
+	})
+	return err == nil
+}
+
+// look collects the workers that have ended, and makes running workers give way to waiting ones.
+func (s *session) look() {
+	s.looked = time.Now()
+	for w := range s.workers {
+		started, stopped := w.started.Load(), w.stopped.Load()
+		switch {
+		case base.IsClosed(w.done):
+			s.collect(w)
+			continue
+		case started == nil:
+			continue
+		case stopped != nil && w.direction == toOld && s.looked.Sub(*stopped) > s.config.MaxPause && s.publisher != nil:
+			// The old broker blocks publishers. Closing the connection gives the messages back to this cluster.
+			s.publisher.Close()
+			s.publisher = nil
+		}
+		idle := s.noteProgress(w)
+		quiet := w.seen > 0 && idle > s.config.Poll/10
+		if s.waiting.Load() > 0 && (quiet || s.looked.Sub(*started) > s.config.Turn) {
+			w.halt()
+		}
+	}
+}
+
+// noteProgress records whether a worker has passed messages. It returns how long the worker has been idle.
+func (s *session) noteProgress(w *worker) (idle time.Duration) {
+	q := w.queue
+	passed, _ := w.part.Progress()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if passed != w.seen {
+		w.seen, w.seenTime = passed, time.Now()
+		q.recent, q.recentTime = w.direction, w.seenTime
+		q.pumping, q.losses, q.mu.pumpProblem = retry{}, 0, ""
+	}
+	if w.taken != passed {
+		return 0
+	}
+	if idle = time.Since(w.seenTime); idle > s.config.Turn {
+		w.acked = passed
+		q.release()
+	}
+	return idle
+}
+
+// collect takes over the result of a worker that has ended.
+func (s *session) collect(w *worker) {
+	q := w.queue
+	s.noteProgress(w)
+	delete(s.workers, w)
+	q.locked(func() {
+		q.mu.status.add(w.direction, w.seen)
+		q.mu.worker, q.mu.pumpProblem = nil, ""
+		q.release()
+	})
+	if w.err == nil {
+		return
+	}
+	problem := w.err.Error()
+	if w.spent > 0 {
+		q.losses++ // A classic queue does not tell its delivery counts.
+	}
+	spent, limit := max(w.spent, q.losses), q.deliveryLimit()
+	switch {
+	case w.spent > 0 && limit > 0 && spent > 1 && 2*spent >= limit:
+		q.haltedAt = limit
+		problem = fmt.Sprintf("the bridge has stopped, because a message has used %d of its %d deliveries: "+
+			"remove the cause, and then raise the queue's delivery limit on both sides. The cause: %s", spent, limit, problem)
+	case strings.Contains(problem, "in exclusive use"):
+		problem = "the bridge waits, because a client consumes from the queue where the messages are, and one of the two is exclusive"
+		q.pumping.pause = min(q.pumping.pause, s.config.Turn/2) // The client may leave at any time.
+	}
+	s.fail(q, problem)
+}
+
+// fail records why a queue passes no messages, and delays its next worker.
+func (s *session) fail(q *queue, problem string) {
+	if q.pumping.pause == 0 && !s.old.end.Connection.IsClosed() || q.haltedAt > 0 {
+		s.config.Attempt.Config.Logger.Warn("a bridge has failed", "vhost", s.config.Vhost, "queue", q.name, "err", problem)
+	}
+	q.pumping.failed(s.config)
+	q.locked(func() { q.mu.pumpProblem = problem })
+}
+
+// deliveryLimit returns the queue's limit in this cluster, or 0. The migration has copied it from the old broker.
+func (q *queue) deliveryLimit() int64 {
+	if q.record == nil {
+		return 0
+	}
+	limit, _ := codec.Integer(q.record.Argument("x-delivery-limit"))
+	return max(limit, 0)
+}
