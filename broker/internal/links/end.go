@@ -98,7 +98,7 @@ func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
 		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
 	}
 	if end.Local {
-		if a.ID.Kind == "migration" {
+		if a.ID.Kind == httpapi.LinkMigration {
 			config.Properties[entry.BridgeProperty] = true
 		}
 		end.User, config.SASL = a.Owner, []amqp.Authentication{&amqp.PlainAuth{Username: a.Owner}}

@@ -45,6 +45,8 @@ func allParts() parts {
 	// The definitions.
 
 	// The bridges.
+	p.newBridges = func(s *session, vhost string) vhostBridges { return newBridges(s, vhost) }
+	p.removeHelpers = func(ctx context.Context, s *session, vhost string) error { return newBridges(s, vhost).CleanUp(ctx) }
 
 	// The subscriptions and answers.
 

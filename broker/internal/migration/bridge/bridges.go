@@ -31,7 +31,7 @@ type Config struct {
 	// counts must not overtake one another. Several goroutines call Store at once.
 	Store func(ctx context.Context, queue string) error
 	// Rewrite, if not nil, may change a message before it is published. Several goroutines call it at once.
-	Rewrite func(toOld bool, out *links.Outgoing)
+	Rewrite func(ctx context.Context, toOld bool, out *links.Outgoing)
 
 	// Poll is the pause between two sweeps over the queues.
 	Poll time.Duration
@@ -62,7 +62,7 @@ func New(config Config) *Bridges {
 	return b
 }
 
-// SetMode changes the mode. Status.Mode shows which queues have adopted it.
+// SetMode changes the mode, and starts a sweep.
 func (b *Bridges) SetMode(mode Mode) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -124,7 +124,7 @@ func (b *Bridges) setProblem(problem string) {
 }
 
 // Run passes messages until ctx ends. It reconnects by itself, and returns after its last worker has
-// ended. Call it only once.
+// ended.
 func (b *Bridges) Run(ctx context.Context) {
 	pause := b.config.Poll
 	for {
@@ -144,8 +144,8 @@ func (b *Bridges) Run(ctx context.Context) {
 	}
 }
 
-// IsBridged reports whether a queue of this cluster gets a bridge.
-func IsBridged(q *topology.Queue) bool {
+// isBridged reports whether a queue of this cluster gets a bridge.
+func isBridged(q *topology.Queue) bool {
 	return q != nil && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, helperPrefix)
 }
 
@@ -162,7 +162,7 @@ func (b *Bridges) list() []*queue {
 		known[q.name], q.record = q, nil
 	}
 	for _, record := range records {
-		if !IsBridged(record) {
+		if !isBridged(record) {
 			continue
 		}
 		if known[record.Name] == nil {

@@ -23,10 +23,9 @@ type Status struct {
 	Queue string
 	Counts
 	Old, Here Side
-	// Checked is when the count of Old and Here began, and Mode was the mode at that time. Checked is zero
-	// before the first count, and after a count has failed.
+	// Checked is when the count of Old and Here began. It is zero before the first count, and after a
+	// count has failed.
 	Checked time.Time
-	Mode    Mode
 	// Missing says that the old broker has no such queue.
 	Missing bool
 	// InFlight counts the messages that have left one side, and that the other has not confirmed yet.

@@ -71,7 +71,7 @@ func (s *session) count(q *queue, w *worker, now *situation) bool {
 	var err error
 	now.here, err = s.here.count(q.name)
 	unused := err == nil && w == nil && now.here == Side{} && before.Here == Side{} && !now.expiring && !q.mode.drains()
-	if unused && before.Mode == q.mode && start.Sub(before.Checked) < idlePolls*s.config.Poll {
+	if unused && start.Sub(before.Checked) < idlePolls*s.config.Poll {
 		return false
 	}
 	missing := false
@@ -93,7 +93,7 @@ func (s *session) count(q *queue, w *worker, now *situation) bool {
 	}
 	q.locked(func() {
 		status := &q.mu.status
-		status.Checked, status.Mode, status.Missing, q.mu.countProblem = start, q.mode, missing, ""
+		status.Checked, status.Missing, q.mu.countProblem = start, missing, ""
 		if err == nil || missing {
 			status.Old, status.Here = now.old, now.here
 		} else {

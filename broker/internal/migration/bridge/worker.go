@@ -20,8 +20,8 @@ const (
 	// consumerPriority makes a broker serve its clients first. This cluster does not count such a
 	// consumer as demand.
 	consumerPriority = -1
-	// ConsumerTag is the tag of the bridges' consumers on both sides.
-	ConsumerTag = helperPrefix + "bridge"
+	// consumerTag is the tag of the bridges' consumers on both sides.
+	consumerTag = helperPrefix + "bridge"
 )
 
 var errStuck = errors.New("the destination refuses messages: its queue is full or unavailable")
@@ -104,7 +104,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 	q := w.queue
 	return &links.Pump{
 		From: from, To: to, Queue: q.name, Prefetch: prefetch, Exclusive: w.exclusive,
-		ConsumerTag: ConsumerTag, ConsumerArguments: amqp.Table{"x-priority": int32(consumerPriority)},
+		ConsumerTag: consumerTag, ConsumerArguments: amqp.Table{"x-priority": int32(consumerPriority)},
 		Rewrite: func(d *amqp.Delivery, out *links.Outgoing) bool {
 			if w.take(d); w.direction == toHere {
 				addressHere(d, out, q.name)
@@ -112,7 +112,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 				addressOld(d, out, q.name)
 			}
 			if c.Rewrite != nil {
-				c.Rewrite(w.direction == toOld, out)
+				c.Rewrite(ctx, w.direction == toOld, out)
 			}
 			return true
 		},
