@@ -43,6 +43,7 @@ func allParts() parts {
 	// The report.
 
 	// The definitions.
+	p.makeDefinitions, p.syncDefinitions, p.makeHeldBack = makeDefinitions, syncDefinitions, makeHeldBack
 
 	// The bridges.
 	p.newBridges = func(s *session, vhost string) vhostBridges { return newBridges(s, vhost) }

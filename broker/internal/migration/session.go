@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -47,6 +48,8 @@ type session struct {
 	logger    *slog.Logger
 	call      Call
 	counts    *counts
+	// copying has the fields Metadata, Definitions and Parse.
+	copying copier.Config
 
 	mu struct {
 		sync.Mutex

@@ -72,13 +72,15 @@ type Copier struct {
 	stored []byte // the encoding of known that Config.Store has
 	// missing holds the shared bindings that the previous round found on one side only.
 	missing map[fingerprint]bool
-	// refused holds the objects that a side has refused, with the round of the refusal.
-	refused map[fingerprint]int
-	round   int
+	// refused holds the objects that a side has refused.
+	refused map[fingerprint]refusal
+	round   int // counts the calls of Sync
+	// listed holds the omissions that adapt found in the first round. Make has reported those already.
+	listed map[httpapi.LeftOut]bool
 }
 
 // New returns a Copier. It does no I/O.
-func New(c Config) *Copier { return &Copier{config: c, refused: make(map[fingerprint]int)} }
+func New(c Config) *Copier { return &Copier{config: c, refused: make(map[fingerprint]refusal)} }
 
 // Preview returns what Make would return, but changes nothing.
 func (c *Copier) Preview(ctx context.Context) (Result, error) {

@@ -11,7 +11,6 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -63,19 +62,18 @@ func inOrder(in inventory) []object {
 	})
 }
 
-// changeOld copies additions and unbindings to the old broker, and returns those that the old broker refuses.
-// It also takes each unbinding that it can't confirm out of d.here.
-func (c *Copier) changeOld(ctx context.Context, there inventory, d *difference) (refused []httpapi.LeftOut, failure error) {
+// changeOld copies additions and unbindings to the old broker. It also removes from d.here each unbinding
+// that the old broker does not confirm.
+func (c *Copier) changeOld(ctx context.Context, there inventory, d *difference) (failure error) {
 	if c.config.Dial == nil {
-		return nil, nil
+		return nil
 	}
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
 	defer r.close()
 	try := func(o object, what string, fn func(*amqp091.Channel) error) bool {
 		refusal, err := r.do(ctx, o.vhost, fn)
 		if refusal != nil {
-			c.refused[o.fingerprint()] = c.round
-			refused = append(refused, httpapi.LeftOut{Kind: o.kind, Vhost: o.vhost, Name: o.name, Reason: "the old broker refuses to " + what + " it: " + refusal.Reason})
+			c.refuse(o, "the old broker refuses to "+what+" it: "+refusal.Reason)
 		} else if err != nil && failure == nil {
 			failure = fmt.Errorf("%s the %s '%s' in '%s' at the old broker: %w", what, o.kind, o.name, o.vhost, err)
 		}
@@ -103,7 +101,7 @@ func (c *Copier) changeOld(ctx context.Context, there inventory, d *difference) 
 			delete(c.missing, o.fingerprint())
 		}
 	}
-	return refused, failure
+	return failure
 }
 
 // probe fails unless the destination of a binding is available.

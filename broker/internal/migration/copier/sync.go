@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,22 @@ import (
 // retryRounds is the number of rounds after which Sync tries a refused object again.
 const retryRounds = 30
 
+// refusal records in which round, and why, a side has refused an object.
+type refusal struct {
+	round int
+	why   httpapi.LeftOut
+}
+
+func (c *Copier) refuse(o object, reason string) {
+	c.refused[o.fingerprint()] = refusal{c.round, httpapi.LeftOut{Kind: o.kind, Vhost: o.vhost, Name: o.name, Reason: reason}}
+}
+
 // Sync does one round of copying. Queues, exchanges and bindings go in both directions. Vhosts, users,
 // permissions and policies come only from the old broker. A change of an existing object is not copied,
 // and neither is a deletion. An unbinding is copied in the second round that sees it.
 //
-// Sync returns everything that is left out at present, apart from refusals that an earlier round has
-// returned. After an error, the next round goes on. REQUIRES: Make has succeeded, on any broker.
+// Sync returns the objects that it can't copy at present, sorted. After an error, the next round goes on.
+// REQUIRES: Make has succeeded, on any broker.
 func (c *Copier) Sync(ctx context.Context) ([]httpapi.LeftOut, error) {
 	old, err := c.read(ctx)
 	if err != nil {
@@ -34,37 +45,58 @@ func (c *Copier) Sync(ctx context.Context) ([]httpapi.LeftOut, error) {
 	d := compare(there, c.here(), old.live, c.known, c.missing)
 	c.known, c.missing = d.known, d.missing
 	c.round++
-	maps.DeleteFunc(c.refused, func(_ fingerprint, round int) bool { return c.round-round >= retryRounds })
+	maps.DeleteFunc(c.refused, func(_ fingerprint, r refusal) bool { return c.round-r.round >= retryRounds })
 	for _, work := range []inventory{d.here.add, d.old.add, d.old.unbind} {
-		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()] != 0 })
+		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()].round != 0 })
 	}
-	refusedHere, errHere := c.addHere(ctx, old, d.here.add)
-	refusedThere, errThere := c.changeOld(ctx, there, d)
-	leftOut := slices.Concat(old.file.LeftOut, refusedHere, refusedThere)
-	return leftOut, errors.Join(errHere, errThere, c.unbindHere(ctx, d.here.unbind), c.store(ctx))
+	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, there, d), c.unbindHere(ctx, d.here.unbind), c.store(ctx))
+	return c.notCopied(old.file.LeftOut), err
 }
 
-// addHere imports the old broker's new objects, and returns those that this cluster refuses.
-func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) ([]httpapi.LeftOut, error) {
+// notCopied returns the refused objects, and those omissions that are new since the first round.
+func (c *Copier) notCopied(omitted []httpapi.LeftOut) (list []httpapi.LeftOut) {
+	if c.listed == nil {
+		c.listed = make(map[httpapi.LeftOut]bool)
+		for _, one := range omitted {
+			c.listed[one] = true
+		}
+	}
+	for _, one := range omitted {
+		if !c.listed[one] {
+			list = append(list, one)
+		}
+	}
+	for _, r := range c.refused {
+		list = append(list, r.why)
+	}
+	slices.SortFunc(list, func(a, b httpapi.LeftOut) int { return cmp.Compare(a.String(), b.String()) })
+	return list
+}
+
+// addHere imports the old broker's new objects.
+func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) error {
 	if len(add) == 0 {
-		return nil, nil
+		return nil
 	}
 	done, err := c.importPart(ctx, partOf(old.file, add), old, false)
 	if err != nil {
-		return nil, fmt.Errorf("copy new definitions to this cluster: %w", err)
+		return fmt.Errorf("copy new definitions to this cluster: %w", err)
 	}
-	here := c.here()
+	here, reasons := c.here(), make(map[object]string)
+	for _, one := range done.LeftOut {
+		reasons[object{kind: one.Kind, vhost: one.Vhost, name: one.Name}] = one.Reason
+	}
 	for o := range add {
 		if here[o] != nil {
 			c.known[o.fingerprint()] = shared
 		} else {
-			c.refused[o.fingerprint()] = c.round
+			c.refuse(o, cmp.Or(reasons[object{kind: o.kind, vhost: o.vhost, name: o.name}], "this cluster refuses it"))
 		}
 	}
 	if done.Made > 0 {
 		c.config.Logger.Info("the migration copied new definitions from the old broker", "number", done.Made)
 	}
-	return done.LeftOut, nil
+	return nil
 }
 
 func (c *Copier) unbindHere(ctx context.Context, unbind inventory) error {
