@@ -1,0 +1,144 @@
+package answers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+// An inbox drops its oldest messages beyond these limits, so a slow link never blocks a publisher.
+const (
+	maxInboxMessages = 10_000
+	maxInboxBytes    = 64 << 20
+)
+
+// inbox is an exclusive queue of the relay.
+type inbox struct {
+	target string        // the client's queue on the other side
+	ended  chan struct{} // closed after the consumer's last message
+
+	// Only jobs use these fields. Their keys are those of shadow.bindings.
+	bindings map[string]binding
+	// tried holds when the relay last sent a bind. It repeats each bind now and then, because a broker drops
+	// a binding without notice when a client deletes its exchange.
+	tried map[string]time.Time
+}
+
+// inbox returns an inbox that is being consumed, or nil. REQUIRES: called in a job.
+func (s *side) inbox(name string) *inbox {
+	if c := s.connection; c != nil && !c.isBroken() {
+		if in := c.inboxes[name]; in != nil && !base.IsClosed(in.ended) {
+			return in
+		}
+	}
+	return nil
+}
+
+// declareInbox returns the named inbox, and declares it if necessary. REQUIRES: called in a job.
+func (s *side) declareInbox(ctx context.Context, name, target string) (*inbox, error) {
+	if in := s.inbox(name); in != nil {
+		return in, nil
+	}
+	in := &inbox{target: target, ended: make(chan struct{}), bindings: map[string]binding{}, tried: map[string]time.Time{}}
+	err := s.call(ctx, func(c *connection) error {
+		if time.Since(c.refused[name]) < s.config.Interval {
+			return errors.New("the broker has just refused it")
+		}
+		if err := c.declare(func(ch *amqp.Channel) error {
+			_, err := ch.QueueDeclare(name, false, false, true, false, amqp.Table{
+				"x-queue-type": "classic", "x-overflow": "drop-head",
+				"x-max-length": int32(maxInboxMessages), "x-max-length-bytes": int32(maxInboxBytes),
+			})
+			return err
+		}); err != nil {
+			maps.DeleteFunc(c.refused, func(_ string, at time.Time) bool { return time.Since(at) > s.config.Interval })
+			c.refused[name] = time.Now()
+			return err
+		}
+		deliveries, err := c.consume(name)
+		if err == nil {
+			c.inboxes[name] = in
+			s.onConsume(in, deliveries)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("declaring queue %q: %w", name, err)
+	}
+	return in, nil
+}
+
+// deleteInbox deletes an inbox that the current connection has declared. REQUIRES: called in a job.
+func (s *side) deleteInbox(ctx context.Context, name string) error {
+	if s.connection == nil || s.connection.inboxes[name] == nil {
+		return nil
+	}
+	return s.call(ctx, func(c *connection) error {
+		if c.inboxes[name] == nil { // The inbox has disappeared with the previous connection.
+			return nil
+		}
+		delete(c.inboxes, name)
+		return c.declare(func(ch *amqp.Channel) error {
+			_, err := ch.QueueDelete(name, false, false, false)
+			return err
+		})
+	})
+}
+
+// shadowsExcept returns the names of the side's shadows that are not wanted. REQUIRES: called in a job.
+func (s *side) shadowsExcept(wanted map[string]shadow) (names []string) {
+	if s.connection == nil {
+		return nil
+	}
+	for name := range s.connection.inboxes {
+		if _, isWanted := wanted[name]; !isWanted && strings.HasPrefix(name, shadowPrefix) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// alignShadow declares a shadow, and gives it the wanted bindings. It binds before it unbinds, because an
+// auto-delete exchange disappears with its last binding. REQUIRES: called in a job.
+func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) error {
+	in, err := s.declareInbox(ctx, name, wanted.subscriber)
+	if err != nil {
+		return err
+	}
+	declare := func(f func(*amqp.Channel) error) error {
+		return s.call(ctx, func(c *connection) error { return c.declare(f) })
+	}
+	maps.DeleteFunc(in.tried, func(_ string, at time.Time) bool { return time.Since(at) > s.config.idleTime() })
+	for id, b := range wanted.bindings {
+		if _, isRecent := in.tried[id]; isRecent {
+			continue
+		}
+		in.tried[id] = time.Now()
+		if refusal := declare(func(ch *amqp.Channel) error { return ch.QueueBind(name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
+			err = fmt.Errorf("binding queue %q to exchange %q: %w", name, b.exchange, refusal)
+			if s.inbox(name) == nil {
+				return err
+			}
+			continue
+		}
+		in.bindings[id] = b
+	}
+	for id, b := range in.bindings {
+		if _, isWanted := wanted.bindings[id]; isWanted {
+			continue
+		}
+		delete(in.bindings, id)
+		delete(in.tried, id)
+		if err := declare(func(ch *amqp.Channel) error { return ch.QueueUnbind(name, b.key, b.exchange, b.arguments) }); err != nil {
+			return fmt.Errorf("unbinding queue %q from exchange %q: %w", name, b.exchange, err)
+		}
+	}
+	return err
+}

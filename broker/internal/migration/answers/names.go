@@ -1,0 +1,31 @@
+package answers
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+)
+
+const (
+	// helperPrefix begins the name of every object that a migration declares for itself.
+	helperPrefix = "mirrormq.migration."
+	shadowPrefix = helperPrefix + "shadow"
+	replyPrefix  = helperPrefix + "reply"
+	// maxName is the length of an AMQP short string.
+	maxName = 255
+)
+
+// inboxName returns the name of the inbox for a client's queue. The name holds the queue's name, so
+// any broker of the cluster can restore a reply_to. If that name is too long, a hash stands for it.
+func inboxName(prefix, queue string) string {
+	if name := prefix + "." + queue; len(name) <= maxName {
+		return name
+	}
+	return fmt.Sprintf("%s-%x", prefix, sha256.Sum256([]byte(queue)))
+}
+
+// isHelper reports whether a queue belongs to the migration.
+func isHelper(queue string) bool { return strings.HasPrefix(queue, helperPrefix) }
+
+// isGenerated reports whether a broker has chosen the name, as for amq.gen-… and direct reply-to.
+func isGenerated(queue string) bool { return strings.HasPrefix(queue, "amq.") }

@@ -1,0 +1,199 @@
+package answers
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Config holds what the relay of one vhost needs.
+type Config struct {
+	Vhost string
+	// DialOld and DialHere connect to the vhost at the old broker and in this cluster. The relay holds at
+	// most one connection to each side, and only while it has work there.
+	DialOld, DialHere func(context.Context) (*links.End, error)
+	// ListOld lists the vhost at the old broker. If ListOld is nil, the relay declares no shadows.
+	ListOld func(context.Context) (*Catalog, error)
+	// View runs a function under the read lock of this cluster's topology.
+	View func(func(*topology.State))
+	// Interval is the time between two listings.
+	Interval time.Duration
+	Logger   *slog.Logger
+}
+
+// idleIntervals is how many intervals pass before the relay checks an unused reply inbox, closes an
+// unused connection, or repeats a bind.
+const idleIntervals = 15
+
+func (c *Config) idleTime() time.Duration { return idleIntervals * c.Interval }
+
+// Relay passes messages to the temporary queues of one vhost, in both directions.
+type Relay struct {
+	config     Config
+	old, here  *side
+	oldCatalog atomic.Pointer[Catalog] // the latest listing, or nil
+	goroutines sync.WaitGroup
+	warnings   warnings
+}
+
+// New returns a relay. Its other methods wait until Run is called.
+func New(config Config) *Relay {
+	r := &Relay{config: config}
+	r.warnings.logger = config.Logger.With("vhost", config.Vhost)
+	r.old = newSide(&r.config, "the old broker", config.DialOld, &r.warnings)
+	r.here = newSide(&r.config, "this cluster", config.DialHere, &r.warnings)
+	return r
+}
+
+// Run works until ctx ends, and then closes the relay's connections. It logs failures and tries again.
+// It returns an error only after a panic. Call Run once.
+func (r *Relay) Run(ctx context.Context) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var failure sync.Once
+	start := func(f func()) {
+		r.goroutines.Go(func() {
+			defer func() {
+				if p := recover(); p != nil {
+					failure.Do(func() { err = fmt.Errorf("panic while passing subscriptions and answers: %v", p) })
+					cancel()
+				}
+			}()
+			f()
+		})
+	}
+	for _, s := range []*side{r.old, r.here} {
+		s.onConsume = func(in *inbox, deliveries <-chan amqp.Delivery) {
+			start(func() { r.forward(ctx, s, in, deliveries) })
+		}
+		start(func() { s.run(ctx) })
+	}
+	start(func() { r.watch(ctx) })
+	r.goroutines.Wait()
+	cancel()
+	return err
+}
+
+func (r *Relay) opposite(s *side) *side {
+	if s == r.old {
+		return r.here
+	}
+	return r.old
+}
+
+// watch keeps the inboxes in line with the clients' queues.
+func (r *Relay) watch(ctx context.Context) {
+	ticker := time.NewTicker(r.config.Interval)
+	defer ticker.Stop()
+	for {
+		r.alignShadows(ctx)
+		r.alignReplies(ctx, r.old)
+		r.alignReplies(ctx, r.here)
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// alignShadows lists both sides, and declares, binds and deletes shadows. If the old broker does not
+// answer, its previous listing applies.
+func (r *Relay) alignShadows(ctx context.Context) {
+	if r.config.ListOld == nil {
+		return
+	}
+	if listed, err := r.config.ListOld(ctx); err == nil {
+		r.oldCatalog.Store(listed)
+	} else if ctx.Err() == nil {
+		r.warnings.add(fmt.Errorf("listing the old broker's subscribers: %w", err))
+	}
+	old := r.oldCatalog.Load()
+	if old == nil {
+		return
+	}
+	var here *Catalog
+	r.config.View(func(s *topology.State) { here = catalogOf(s, r.config.Vhost) })
+	r.placeShadows(ctx, r.here, old, here)
+	r.placeShadows(ctx, r.old, here, old)
+}
+
+// placeShadows gives the side s the shadows for the subscribers in home. Each shadow is a job of its own,
+// so that messages pass in between.
+func (r *Relay) placeShadows(ctx context.Context, s *side, home, other *Catalog) {
+	shadows, omitted := planShadows(home, other)
+	if omitted > 0 {
+		r.warnings.add(fmt.Errorf("more than %d subscribers listen to %s: the others hear only their own side", maxShadows, s.name))
+	}
+	var obsolete []string
+	s.do(ctx, func(context.Context) error {
+		obsolete = s.shadowsExcept(shadows)
+		return nil
+	})
+	for _, name := range obsolete {
+		s.do(ctx, func(ctx context.Context) error { return s.deleteInbox(ctx, name) })
+	}
+	for name, wanted := range shadows {
+		s.do(ctx, func(ctx context.Context) error { return s.alignShadow(ctx, name, wanted) })
+	}
+}
+
+// forward passes the messages of an inbox on the side "from" to the client's queue on the other side.
+// It drops a message that it can't publish.
+func (r *Relay) forward(ctx context.Context, from *side, in *inbox, deliveries <-chan amqp.Delivery) {
+	defer close(in.ended)
+	to := r.opposite(from)
+	for d := range deliveries {
+		d.ReplyTo = r.replyAddress(ctx, from, d.ReplyTo)
+		to.do(ctx, func(ctx context.Context) error {
+			return to.publish(ctx, &d, func(out *links.Outgoing) { r.address(to, in.target, out) })
+		})
+		_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.
+	}
+}
+
+// address directs a message to one queue, and keeps as much of its original address as the side allows.
+func (r *Relay) address(to *side, queue string, out *links.Outgoing) {
+	exchange, key := out.Exchange, out.Key
+	if exchange == "" {
+		key = queue
+	}
+	out.ToQueue(queue)
+	switch {
+	case to == r.here:
+		out.SetHeader(entry.BridgeHeader, amqp.Table{"exchange": exchange, "key": key})
+	case exchange != "":
+		out.SetHeader("x-original-exchange", exchange)
+		// RabbitMQ lets only the owner bind an exclusive queue, so an exchange of ours can't keep the key. But
+		// the default exchange also routes by the header BCC. That is safe unless the key names a queue.
+		if r.mayNameQueue(key) {
+			out.SetHeader("x-original-routing-key", key)
+		} else {
+			out.Key = key
+			out.SetHeader("BCC", []any{queue})
+		}
+	}
+}
+
+func (r *Relay) mayNameQueue(key string) bool {
+	exists, _ := r.findHere(key)
+	return exists || isGenerated(key) || isHelper(key) || r.oldCatalog.Load().hasQueue(key)
+}
+
+// findHere looks a queue up in this cluster.
+func (r *Relay) findHere(name string) (exists, temporary bool) {
+	r.config.View(func(s *topology.State) {
+		if q := s.Queue(r.config.Vhost, name); q != nil {
+			exists, temporary = true, isTemporary(q)
+		}
+	})
+	return exists, temporary
+}

@@ -1,0 +1,138 @@
+package answers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+)
+
+// callTimeout is how long a broker may take for one call. A broker with an alarm stops reading from a
+// connection that publishes. The relay then closes the connection, so that the bridges don't wait for ever.
+const callTimeout = 10 * time.Second
+
+// side is the old broker or this cluster. One goroutine runs the side's jobs, one at a time.
+// Invariant: a job never waits for a job of the other side.
+type side struct {
+	config   *Config
+	name     string
+	dial     func(context.Context) (*links.End, error)
+	warnings *warnings
+	// onConsume starts the goroutine that empties an inbox.
+	onConsume func(*inbox, <-chan amqp.Delivery)
+	jobs      chan job
+	stopped   chan struct{}
+
+	// Only jobs use these fields.
+	connection *connection // may be nil
+	lastCall   time.Time
+	dialError  error // of the latest dial
+	lastDial   time.Time
+	replies    map[string]*reply // by the inbox's name
+	probes     map[string]probe  // by the queue's name
+}
+
+type job struct {
+	work func(context.Context) error
+	done chan error // has room for the result
+}
+
+func newSide(config *Config, name string, dial func(context.Context) (*links.End, error), w *warnings) *side {
+	return &side{
+		config: config, name: name, dial: dial, warnings: w, jobs: make(chan job), stopped: make(chan struct{}),
+		replies: map[string]*reply{}, probes: map[string]probe{},
+	}
+}
+
+func (s *side) run(ctx context.Context) {
+	defer close(s.stopped)
+	defer s.disconnect()
+	idle := time.NewTicker(s.config.idleTime())
+	defer idle.Stop()
+	for ctx.Err() == nil {
+		select {
+		case j := <-s.jobs:
+			err := j.work(ctx)
+			if j.done <- err; err != nil && ctx.Err() == nil {
+				s.warnings.add(fmt.Errorf("%s: %w", s.name, err))
+			}
+		case <-idle.C:
+			if c := s.connection; c != nil && len(c.inboxes) == 0 && time.Since(s.lastCall) > s.config.idleTime() {
+				s.disconnect()
+			}
+		case <-ctx.Done():
+		}
+	}
+}
+
+// do runs work on the side's goroutine, and reports whether it succeeded. Once work has begun, do waits
+// for its end, so work may set the caller's variables.
+func (s *side) do(ctx context.Context, work func(context.Context) error) bool {
+	j := job{work, make(chan error, 1)}
+	select {
+	case s.jobs <- j:
+	case <-s.stopped:
+		return false
+	case <-ctx.Done():
+		return false
+	}
+	select {
+	case err := <-j.done:
+		return err == nil
+	case <-s.stopped:
+		return false
+	}
+}
+
+// call runs f on the side's connection, and connects first if necessary. REQUIRES: called in a job.
+func (s *side) call(ctx context.Context, f func(*connection) error) error {
+	if s.connection != nil && s.connection.isBroken() {
+		s.disconnect()
+	}
+	if s.connection == nil {
+		if err := s.connect(ctx); err != nil {
+			return err
+		}
+	}
+	c := s.connection
+	s.lastCall = time.Now()
+	return c.end.Within(callTimeout, func() error { return f(c) })
+}
+
+// connect dials at most once per interval while the broker is unreachable.
+func (s *side) connect(ctx context.Context) error {
+	if s.dialError != nil && time.Since(s.lastDial) < s.config.Interval {
+		return s.dialError
+	}
+	end, err := s.dial(ctx)
+	if s.dialError, s.lastDial = err, time.Now(); err == nil {
+		s.connection = newConnection(end)
+	}
+	return err
+}
+
+func (s *side) disconnect() {
+	if s.connection != nil {
+		s.connection.end.Close()
+		s.connection = nil
+	}
+}
+
+// publish sends a delivery of the other side to the address that the function address sets.
+// REQUIRES: called in a job.
+func (s *side) publish(ctx context.Context, d *amqp.Delivery, address func(*links.Outgoing)) error {
+	return s.call(ctx, func(c *connection) error {
+		out, fits := c.end.Prepare(d, address)
+		if !fits {
+			return errors.New("a message was dropped, because its headers are too large")
+		}
+		if err := c.reopen(&c.publishing); err != nil {
+			return err
+		}
+		return c.publishing.Publish(out.Exchange, out.Key, false, false, out.Publishing)
+	})
+}
