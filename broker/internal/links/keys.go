@@ -143,6 +143,11 @@ func (k *keyReader) table(key string) amqp.Table {
 	return k.field(key, inner.object).(amqp.Table)
 }
 
+// TableOfJSON converts a decoded JSON object, whose numbers are json.Number, to an AMQP table in place.
+func TableOfJSON(object map[string]any) amqp.Table {
+	return new(keyReader).field("arguments", object).(amqp.Table)
+}
+
 func (k *keyReader) field(key string, value any) any {
 	switch v := value.(type) {
 	case json.Number:

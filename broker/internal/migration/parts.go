@@ -50,6 +50,7 @@ func allParts() parts {
 	p.removeHelpers = func(ctx context.Context, s *session, vhost string) error { return newBridges(s, vhost).CleanUp(ctx) }
 
 	// The subscriptions and answers.
+	p.runAnswers = runAnswers
 
 	return p
 }

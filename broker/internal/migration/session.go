@@ -50,6 +50,7 @@ type session struct {
 	counts    *counts
 	// copying has the fields Metadata, Definitions and Parse.
 	copying copier.Config
+	relays  relays
 
 	mu struct {
 		sync.Mutex

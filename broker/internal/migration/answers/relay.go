@@ -21,8 +21,6 @@ type Config struct {
 	// DialOld and DialHere connect to the vhost at the old broker and in this cluster. The relay holds at
 	// most one connection to each side, and only while it has work there.
 	DialOld, DialHere func(context.Context) (*links.End, error)
-	// ListOld lists the vhost at the old broker. If ListOld is nil, the relay declares no shadows.
-	ListOld func(context.Context) (*Catalog, error)
 	// View runs a function under the read lock of this cluster's topology.
 	View func(func(*topology.State))
 	// Interval is the time between two listings.
@@ -45,7 +43,7 @@ type Relay struct {
 	warnings   warnings
 }
 
-// New returns a relay. Its other methods wait until Run is called.
+// New returns a relay that does nothing until Run is called.
 func New(config Config) *Relay {
 	r := &Relay{config: config}
 	r.warnings.logger = config.Logger.With("vhost", config.Vhost)
@@ -55,8 +53,10 @@ func New(config Config) *Relay {
 }
 
 // Run works until ctx ends, and then closes the relay's connections. It logs failures and tries again.
-// It returns an error only after a panic. Call Run once.
-func (r *Relay) Run(ctx context.Context) (err error) {
+// It returns an error only after a panic, and may then be called again.
+//
+// listOld lists the vhost at the old broker. If listOld is nil, the relay declares no shadows.
+func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog, error)) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var failure sync.Once
 	start := func(f func()) {
@@ -72,11 +72,12 @@ func (r *Relay) Run(ctx context.Context) (err error) {
 	}
 	for _, s := range []*side{r.old, r.here} {
 		s.onConsume = func(in *inbox, deliveries <-chan amqp.Delivery) {
-			start(func() { r.forward(ctx, s, in, deliveries) })
+			start(func() { r.forward(s, in, deliveries) })
 		}
+		s.open()
 		start(func() { s.run(ctx) })
 	}
-	start(func() { r.watch(ctx) })
+	start(func() { r.watch(ctx, listOld) })
 	r.goroutines.Wait()
 	cancel()
 	return err
@@ -90,13 +91,15 @@ func (r *Relay) opposite(s *side) *side {
 }
 
 // watch keeps the inboxes in line with the clients' queues.
-func (r *Relay) watch(ctx context.Context) {
+func (r *Relay) watch(ctx context.Context, listOld func(context.Context) (*Catalog, error)) {
 	ticker := time.NewTicker(r.config.Interval)
 	defer ticker.Stop()
 	for {
-		r.alignShadows(ctx)
-		r.alignReplies(ctx, r.old)
-		r.alignReplies(ctx, r.here)
+		if listOld != nil {
+			r.alignShadows(ctx, listOld)
+		}
+		r.alignReplies(r.old)
+		r.alignReplies(r.here)
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -107,11 +110,8 @@ func (r *Relay) watch(ctx context.Context) {
 
 // alignShadows lists both sides, and declares, binds and deletes shadows. If the old broker does not
 // answer, its previous listing applies.
-func (r *Relay) alignShadows(ctx context.Context) {
-	if r.config.ListOld == nil {
-		return
-	}
-	if listed, err := r.config.ListOld(ctx); err == nil {
+func (r *Relay) alignShadows(ctx context.Context, listOld func(context.Context) (*Catalog, error)) {
+	if listed, err := listOld(ctx); err == nil {
 		r.oldCatalog.Store(listed)
 	} else if ctx.Err() == nil {
 		r.warnings.add(fmt.Errorf("listing the old broker's subscribers: %w", err))
@@ -122,38 +122,38 @@ func (r *Relay) alignShadows(ctx context.Context) {
 	}
 	var here *Catalog
 	r.config.View(func(s *topology.State) { here = catalogOf(s, r.config.Vhost) })
-	r.placeShadows(ctx, r.here, old, here)
-	r.placeShadows(ctx, r.old, here, old)
+	r.placeShadows(r.here, old, here)
+	r.placeShadows(r.old, here, old)
 }
 
 // placeShadows gives the side s the shadows for the subscribers in home. Each shadow is a job of its own,
 // so that messages pass in between.
-func (r *Relay) placeShadows(ctx context.Context, s *side, home, other *Catalog) {
+func (r *Relay) placeShadows(s *side, home, other *Catalog) {
 	shadows, omitted := planShadows(home, other)
 	if omitted > 0 {
 		r.warnings.add(fmt.Errorf("more than %d subscribers listen to %s: the others hear only their own side", maxShadows, s.name))
 	}
 	var obsolete []string
-	s.do(ctx, func(context.Context) error {
+	s.do(func(context.Context) error {
 		obsolete = s.shadowsExcept(shadows)
 		return nil
 	})
 	for _, name := range obsolete {
-		s.do(ctx, func(ctx context.Context) error { return s.deleteInbox(ctx, name) })
+		s.do(func(ctx context.Context) error { return s.deleteInbox(ctx, name) })
 	}
 	for name, wanted := range shadows {
-		s.do(ctx, func(ctx context.Context) error { return s.alignShadow(ctx, name, wanted) })
+		s.do(func(ctx context.Context) error { return s.alignShadow(ctx, name, wanted) })
 	}
 }
 
 // forward passes the messages of an inbox on the side "from" to the client's queue on the other side.
 // It drops a message that it can't publish.
-func (r *Relay) forward(ctx context.Context, from *side, in *inbox, deliveries <-chan amqp.Delivery) {
+func (r *Relay) forward(from *side, in *inbox, deliveries <-chan amqp.Delivery) {
 	defer close(in.ended)
 	to := r.opposite(from)
 	for d := range deliveries {
-		d.ReplyTo = r.replyAddress(ctx, from, d.ReplyTo)
-		to.do(ctx, func(ctx context.Context) error {
+		d.ReplyTo = r.replyAddress(from, d.ReplyTo)
+		to.do(func(ctx context.Context) error {
 			return to.publish(ctx, &d, func(out *links.Outgoing) { r.address(to, in.target, out) })
 		})
 		_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.

@@ -35,34 +35,34 @@ type probe struct {
 // direction. If the result names a reply inbox, that inbox exists when ReplyTo returns.
 //
 // The value stays as it is if it names a bridged queue or no queue at all, and after a failure.
-func (r *Relay) ReplyTo(ctx context.Context, toOld bool, replyTo string) string {
+func (r *Relay) ReplyTo(toOld bool, replyTo string) string {
 	if toOld {
-		return r.replyAddress(ctx, r.here, replyTo)
+		return r.replyAddress(r.here, replyTo)
 	}
-	return r.replyAddress(ctx, r.old, replyTo)
+	return r.replyAddress(r.old, replyTo)
 }
 
-func (r *Relay) replyAddress(ctx context.Context, from *side, replyTo string) string {
+func (r *Relay) replyAddress(from *side, replyTo string) string {
 	if isHelper(replyTo) {
-		return restore(ctx, from, replyTo)
+		return restore(from, replyTo)
 	}
-	if replyTo == "" || !r.needsInbox(ctx, from, replyTo) {
+	if replyTo == "" || !r.needsInbox(from, replyTo) {
 		return replyTo
 	}
 	to, name := r.opposite(from), inboxName(replyPrefix, replyTo)
-	if to.do(ctx, func(ctx context.Context) error { return to.openReply(ctx, name, replyTo) }) {
+	if to.do(func(ctx context.Context) error { return to.openReply(ctx, name, replyTo) }) {
 		return name
 	}
 	return replyTo
 }
 
 // restore returns the original reply_to of a request that returns to its requester's side.
-func restore(ctx context.Context, from *side, name string) string {
+func restore(from *side, name string) string {
 	if queue, ok := strings.CutPrefix(name, replyPrefix+"."); ok {
 		return queue
 	}
 	queue := name
-	from.do(ctx, func(context.Context) error {
+	from.do(func(context.Context) error {
 		if record := from.replies[name]; record != nil {
 			queue = record.queue
 		}
@@ -72,23 +72,23 @@ func restore(ctx context.Context, from *side, name string) string {
 }
 
 // needsInbox reports whether a queue exists on the requester's side, and has no bridge.
-func (r *Relay) needsInbox(ctx context.Context, from *side, queue string) bool {
+func (r *Relay) needsInbox(from *side, queue string) bool {
 	isHere, temporary := r.findHere(queue)
 	switch {
 	case from == r.here:
-		return isHere && (temporary || !r.existsAtOld(ctx, queue))
+		return isHere && (temporary || !r.existsAtOld(queue))
 	case isHere && !temporary:
 		return false
 	}
 	// A generated name needs no passive declare, for which RabbitMQ would log an error.
-	return isGenerated(queue) || r.existsAtOld(ctx, queue)
+	return isGenerated(queue) || r.existsAtOld(queue)
 }
 
 // existsAtOld asks the old broker only about a queue that the latest listing lacks. In doubt it returns true.
-func (r *Relay) existsAtOld(ctx context.Context, queue string) bool {
+func (r *Relay) existsAtOld(queue string) bool {
 	exists := true
 	if !r.oldCatalog.Load().hasQueue(queue) {
-		r.old.do(ctx, func(ctx context.Context) (err error) {
+		r.old.do(func(ctx context.Context) (err error) {
 			exists, err = r.old.hasQueue(ctx, queue)
 			return err
 		})
@@ -98,9 +98,9 @@ func (r *Relay) existsAtOld(ctx context.Context, queue string) bool {
 
 // alignReplies deletes a side's reply inboxes whose requesters are gone. It also declares those again
 // that disappeared with a connection.
-func (r *Relay) alignReplies(ctx context.Context, s *side) {
+func (r *Relay) alignReplies(s *side) {
 	due, lost := map[string]reply{}, map[string]string{}
-	s.do(ctx, func(context.Context) error {
+	s.do(func(context.Context) error {
 		for name, record := range s.replies {
 			if time.Since(record.checked) > r.config.idleTime() {
 				record.checked = time.Now()
@@ -115,14 +115,14 @@ func (r *Relay) alignReplies(ctx context.Context, s *side) {
 	for name, record := range due {
 		exists, _ := r.findHere(record.queue)
 		if s == r.here {
-			exists = r.existsAtOld(ctx, record.queue)
+			exists = r.existsAtOld(record.queue)
 		}
 		if !exists {
-			s.do(ctx, func(ctx context.Context) error { return s.closeReply(ctx, name, record.used) })
+			s.do(func(ctx context.Context) error { return s.closeReply(ctx, name, record.used) })
 		}
 	}
 	for name, queue := range lost {
-		s.do(ctx, func(ctx context.Context) (err error) {
+		s.do(func(ctx context.Context) (err error) {
 			if s.replies[name] != nil {
 				_, err = s.declareInbox(ctx, name, queue)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -25,7 +26,8 @@ type side struct {
 	// onConsume starts the goroutine that empties an inbox.
 	onConsume func(*inbox, <-chan amqp.Delivery)
 	jobs      chan job
-	stopped   chan struct{}
+	// stopped holds a channel that is closed when callers should no longer wait for the side's goroutine.
+	stopped atomic.Pointer[chan struct{}]
 
 	// Only jobs use these fields.
 	connection *connection // may be nil
@@ -41,23 +43,39 @@ type job struct {
 	done chan error // has room for the result
 }
 
+func (j job) run(ctx context.Context) (err error) {
+	err = errors.New("the job has panicked")
+	defer func() { j.done <- err }()
+	return j.work(ctx)
+}
+
 func newSide(config *Config, name string, dial func(context.Context) (*links.End, error), w *warnings) *side {
-	return &side{
-		config: config, name: name, dial: dial, warnings: w, jobs: make(chan job), stopped: make(chan struct{}),
+	s := &side{
+		config: config, name: name, dial: dial, warnings: w, jobs: make(chan job),
 		replies: map[string]*reply{}, probes: map[string]probe{},
 	}
+	// A bridge may pass its first request just before the relay runs.
+	early := make(chan struct{})
+	time.AfterFunc(callTimeout, func() { close(early) })
+	s.stopped.Store(&early)
+	return s
+}
+
+// open makes callers wait for the method run, which must be called next.
+func (s *side) open() {
+	stopped := make(chan struct{})
+	s.stopped.Store(&stopped)
 }
 
 func (s *side) run(ctx context.Context) {
-	defer close(s.stopped)
+	defer close(*s.stopped.Load())
 	defer s.disconnect()
 	idle := time.NewTicker(s.config.idleTime())
 	defer idle.Stop()
 	for ctx.Err() == nil {
 		select {
 		case j := <-s.jobs:
-			err := j.work(ctx)
-			if j.done <- err; err != nil && ctx.Err() == nil {
+			if err := j.run(ctx); err != nil && ctx.Err() == nil {
 				s.warnings.add(fmt.Errorf("%s: %w", s.name, err))
 			}
 		case <-idle.C:
@@ -71,20 +89,18 @@ func (s *side) run(ctx context.Context) {
 
 // do runs work on the side's goroutine, and reports whether it succeeded. Once work has begun, do waits
 // for its end, so work may set the caller's variables.
-func (s *side) do(ctx context.Context, work func(context.Context) error) bool {
+func (s *side) do(work func(context.Context) error) bool {
 	j := job{work, make(chan error, 1)}
-	select {
-	case s.jobs <- j:
-	case <-s.stopped:
-		return false
-	case <-ctx.Done():
-		return false
-	}
-	select {
-	case err := <-j.done:
-		return err == nil
-	case <-s.stopped:
-		return false
+	for {
+		stopped := s.stopped.Load()
+		select {
+		case s.jobs <- j:
+			return <-j.done == nil
+		case <-*stopped:
+			if stopped == s.stopped.Load() {
+				return false
+			}
+		}
 	}
 }
 
