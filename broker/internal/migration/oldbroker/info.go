@@ -65,8 +65,8 @@ func (c *Client) Identify(ctx context.Context) (httpapi.OldBroker, error) {
 		if err != nil {
 			return old, err
 		}
-		greeting, err := c.greet(ctx, vhosts[0])
-		old.Product, old.Version, old.ClusterName = greeting.Product, greeting.Version, greeting.ClusterName
+		g, err := c.greet(ctx, vhosts[0])
+		old.Product, old.Version, old.ClusterName = g.text("product"), g.text("version"), g.text("cluster_name")
 		return old, err
 	}
 	if _, err := c.whoami(ctx); err != nil {
@@ -96,18 +96,22 @@ func productOf(overview gjson.Result) (product, version string) {
 	return cmp.Or(overview.Get("product_name").Str, rabbitMQ), cmp.Or(overview.Get("product_version").Str, overview.Get("rabbitmq_version").Str)
 }
 
+// greeting holds the server properties that the old broker sends over AMQP.
+type greeting map[string]any
+
+func (g greeting) text(name string) string {
+	value, _ := g[name].(string)
+	return value
+}
+
 // greet connects to a vhost, and returns what the old broker says about itself.
-func (c *Client) greet(ctx context.Context, vhost string) (httpapi.OldBroker, error) {
+func (c *Client) greet(ctx context.Context, vhost string) (greeting, error) {
 	end, err := c.dial(ctx, vhost)
 	if err != nil {
-		return httpapi.OldBroker{}, err
+		return nil, err
 	}
 	defer end.Close()
-	text := func(name string) string {
-		value, _ := end.Connection.Properties[name].(string)
-		return value
-	}
-	return httpapi.OldBroker{Product: text("product"), Version: text("version"), ClusterName: text("cluster_name")}, nil
+	return greeting(end.Connection.Properties), nil
 }
 
 // IsRabbitMQ reports whether the old broker is a RabbitMQ of at least the given version.

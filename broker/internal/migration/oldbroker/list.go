@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -18,6 +19,8 @@ import (
 const (
 	pageSize = 500 // the most that RabbitMQ allows
 	maxPages = 400
+	// cutLength is the length at which LavinMQ silently cuts a list that has no pages.
+	cutLength = 10000
 )
 
 // listQuery asks for the given comma-separated fields, or for all fields if columns is "". The option
@@ -29,7 +32,7 @@ func listQuery(columns string) url.Values {
 	return url.Values{"columns": {columns}, "enable_queue_totals": {"true"}}
 }
 
-// list returns a whole list from one request.
+// list returns a whole list, usually from one request.
 func (c *Client) list(ctx context.Context, path, columns string) ([]gjson.Result, error) {
 	answer, err := c.get(ctx, path, listQuery(columns))
 	if err != nil {
@@ -38,7 +41,18 @@ func (c *Client) list(ctx context.Context, path, columns string) ([]gjson.Result
 	if !answer.IsArray() {
 		return nil, fmt.Errorf("GET %s/api/%s: the answer is not a list: check the URL of the management API", c.api().base, path)
 	}
-	return answer.Array(), nil
+	objects := answer.Array()
+	for page := 2; len(objects) == (page-1)*cutLength && page <= maxPages; page++ {
+		query := listQuery(columns)
+		query.Set("page", strconv.Itoa(page))
+		query.Set("page_size", strconv.Itoa(cutLength))
+		rest, err := c.get(ctx, path, query)
+		if err != nil && !hasStatus(err, http.StatusBadRequest) { // RabbitMQ refuses such a page, and cuts nothing.
+			return nil, err
+		}
+		objects = append(objects, rest.Get("items").Array()...)
+	}
+	return objects, nil
 }
 
 // pagedList returns a list of named objects, and reads it page by page to keep the answers small. If the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tidwall/gjson"
 
@@ -35,9 +36,10 @@ type Queue struct {
 	Consumers             int
 }
 
-// IsBridged reports whether a migration brings the queue's messages.
+// IsBridged reports whether a migration brings the queue's messages. A queue whose name begins with
+// "amq." can't be declared on the other side.
 func (q *Queue) IsBridged() bool {
-	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum")
+	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, "amq.")
 }
 
 // Setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.
@@ -56,9 +58,11 @@ func queueOf(object gjson.Result) Queue {
 		return object.Get(inLavinMQ)
 	}
 	ready := either("messages_ready", "ready")
+	// Some releases of RabbitMQ 3.13 give a classic queue the type "undefined".
+	declared := strings.TrimPrefix(object.Get("arguments.x-queue-type").Str, "undefined")
 	return Queue{
 		QueueName: nameOf(object), State: object.Get("state").Str,
-		Type:    cmp.Or(object.Get("arguments.x-queue-type").Str, object.Get("type").Str, "classic"),
+		Type:    cmp.Or(declared, object.Get("type").Str, "classic"),
 		Durable: object.Get("durable").Type != gjson.False, AutoDelete: object.Get("auto_delete").Bool(), Exclusive: object.Get("exclusive").Bool(),
 		Arguments: tableOf(object.Get("arguments")), Policy: tableOf(object.Get("effective_policy_definition")),
 		Counted: ready.Type == gjson.Number, Ready: ready.Uint(), Unacked: either("messages_unacknowledged", "unacked").Uint(),

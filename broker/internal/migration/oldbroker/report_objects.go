@@ -1,0 +1,168 @@
+package oldbroker
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// messageOverhead estimates the bytes that a stored message needs besides its body.
+const messageOverhead = 200
+
+// adviceByKind says what to do about an object that the import leaves out.
+var adviceByKind = map[string]string{
+	"queue":    "Check that the clients work without them. If a whole queue is left out, consume its messages at the old broker.",
+	"exchange": "Change their publishers and bindings to a direct, fanout, topic or headers exchange before those clients move.",
+	"binding":  "Bind these queues and exchanges anew, once their sources and destinations have replacements.",
+	"policy":   "Nothing is needed for mirroring, or for the policies of a hosted service. Check that the queues work without the others.",
+	"user":     "Check that each client has a login in this cluster before it moves.",
+}
+
+// checkDefinitions reports the result of the trial import.
+func (s *survey) checkDefinitions(f *findings) {
+	streams := make(map[httpapi.QueueName]bool)
+	for _, q := range s.queues {
+		streams[q.QueueName] = q.Type == "stream"
+	}
+	byKind := make(map[string][]string)
+	for _, one := range s.preview.LeftOut {
+		if one.Kind != "queue" || !streams[httpapi.QueueName{Vhost: one.Vhost, Name: one.Name}] { // checkStreams reports streams.
+			byKind[one.Kind] = append(byKind[one.Kind], one.String())
+		}
+	}
+	for _, kind := range sortedKeys(byKind) {
+		f.about(byKind[kind], leftOut, strings.ReplaceAll(kind, " ", "-")+"-definitions", fmt.Sprintf("These %s definitions don't come, or come only in part.", kind),
+			cmp.Or(adviceByKind[kind], "If you need them, create them in this cluster in a form that MirrorMQ accepts."))
+	}
+	f.about(s.preview.Passed, warning, "existing", "This cluster keeps its own version of these objects.",
+		"Compare both versions. To get the old broker's version, delete the object in this cluster first.")
+	f.about(s.preview.Warnings, note, "changes", "The import of the definitions has these effects.", "Check that your clients and tools can work with them.")
+	var held []string
+	for _, one := range s.preview.HeldBack {
+		held = append(held, one.Kind+" "+s.label(httpapi.QueueName{Vhost: one.Vhost, Name: one.Name}))
+	}
+	f.about(held, note, "links", "These shovels and federation settings start here at the finish. Until then, the old broker runs them.",
+		"Check that this cluster can reach their URIs, and that no URI names the old broker.")
+}
+
+// checkExchanges reports the state that plugins keep outside of queues. AMQP can't read that state.
+func (s *survey) checkExchanges(f *findings) {
+	ready := make(map[httpapi.QueueName]uint64)
+	var cached []string
+	for _, q := range s.queues {
+		if ready[q.QueueName] = q.Ready; q.Arguments["x-message-deduplication"] == true {
+			cached = append(cached, "queue "+s.label(q.QueueName))
+		}
+	}
+	var delayed, sharded []string
+	for _, x := range s.exchanges {
+		switch {
+		case x.Type == "x-delayed-message" || x.Arguments["x-delayed-exchange"] == true:
+			waiting := x.Delayed
+			for _, prefix := range []string{"amq.delayed.", "amq.delayed-"} { // LavinMQ keeps the messages in a queue.
+				waiting += ready[httpapi.QueueName{Vhost: x.Vhost, Name: prefix + x.Name}]
+			}
+			delayed = append(delayed, s.counted(x.QueueName, waiting, "waiting messages"))
+		case x.Type == "x-message-deduplication" || x.Type == "x-recent-history":
+			cached = append(cached, "exchange "+s.label(x.QueueName))
+		case x.Type == "x-modulus-hash":
+			sharded = append(sharded, s.label(x.QueueName))
+		}
+	}
+	f.about(delayed, leftOut, "delayed-messages", "Delayed messages wait inside these exchanges. Such a message comes only once it has reached a queue.",
+		"Finish only after messages_delayed is 0 for each exchange. For new delays, use a queue with a TTL and a dead-letter exchange.")
+	f.about(cached, leftOut, "caches", "These objects keep a cache for deduplication, or a recent history. MirrorMQ has neither plugin.",
+		"Make consumers tolerate duplicates, or publish with the headers x-producer and x-producer-sequence.")
+	f.about(sharded, leftOut, "shards", "MirrorMQ doesn't shard exchanges. The shards come as ordinary queues.",
+		"Let the consumers name the shards' queues, or use one queue instead.")
+}
+
+// checkStreams reports the queues whose messages stay at the old broker.
+func (s *survey) checkStreams(f *findings) {
+	var streams, temporary []string
+	for _, q := range s.queues {
+		if q.Type == "stream" {
+			streams = append(streams, s.counted(q.QueueName, q.Ready, "messages"))
+		} else if q.Exclusive || q.AutoDelete {
+			temporary = append(temporary, s.counted(q.QueueName, q.Ready+q.Unacked, "messages"))
+		}
+	}
+	f.about(streams, leftOut, "streams", "MirrorMQ has no streams. These streams and their messages stay at the old broker.",
+		"Keep the old broker for them, or give each reader a queue of its own.")
+	f.about(temporary, note, "temporary-queues", "Exclusive and auto-delete queues are not copied, and neither are their waiting messages. Clients declare such queues anew.",
+		"Let each client empty its queue before it moves.")
+}
+
+func (s *survey) checkDisk(f *findings, comes httpapi.MigrationTotals) {
+	if need := comes.Bytes + comes.Messages*messageOverhead; s.FreeDisk >= 0 && need > uint64(s.FreeDisk) {
+		f.add(warning, "disk", fmt.Sprintf("The waiting messages need about %d MiB. The fullest broker of this cluster has %d MiB left before its disk alarm.", need>>20+1, s.FreeDisk>>20),
+			"Add disk space, or let consumers shorten the queues before the drain. An alarm pauses the migration and all publishers.")
+	}
+}
+
+// checkQueueNames reports the queues that the user has named, but that the old broker lacks.
+func (s *survey) checkQueueNames(f *findings) {
+	if len(s.unreadVhosts) == 0 {
+		f.about(distinct(slices.DeleteFunc(slices.Concat(s.config.Queues, s.Ordered), s.hasQueue)), blocker, "unknown-queues",
+			"The old broker has no such queues, or they can't be bridged.", "Check the names after --queue and --ordered, and the vhost.")
+	}
+	var reserved []string
+	for _, q := range s.queues {
+		if strings.HasPrefix(q.Name, "amq.gen") && !q.Exclusive && !q.AutoDelete {
+			reserved = append(reserved, s.counted(q.QueueName, q.Ready+q.Unacked, "messages"))
+		}
+	}
+	f.about(reserved, warning, "generated-names", "The old broker has chosen the names of these queues. No client can declare such a name in another broker.",
+		"Empty them at the old broker, and let their clients choose names.")
+}
+
+// checkConsumers reports the consumers that hold messages back, or that expect to be alone.
+func (s *survey) checkConsumers(f *findings) {
+	exclusive := make(map[httpapi.QueueName]bool)
+	for _, consumer := range s.consumers {
+		exclusive[consumer.Queue] = exclusive[consumer.Queue] || consumer.Exclusive
+	}
+	f.about(s.bridged(func(q *Queue) bool { return exclusive[q.QueueName] }), warning, "exclusive-consumers",
+		"These queues have an exclusive consumer. No message leaves such a queue until that consumer has left the old broker.",
+		"Stop the consumer at the old broker before you start it here. Each side would accept one exclusive consumer.")
+	f.about(s.bridged(func(q *Queue) bool { return q.Arguments["x-single-active-consumer"] == true }), warning, "single-active-consumer",
+		"These queues have a single active consumer. During the migration, each side can have one.",
+		"Move all consumers of such a queue together. If the order matters, name the queue with --ordered.")
+	var unacked []string
+	for _, q := range s.queues {
+		if q.IsBridged() && q.Unacked > 0 {
+			unacked = append(unacked, s.counted(q.QueueName, q.Unacked, "unacked messages"))
+		}
+	}
+	f.about(unacked, note, "unacked", "Consumers hold messages of these queues. Such a message comes only if its consumer requeues it or disconnects.",
+		"Let each consumer finish its work before it moves.")
+}
+
+// checkQueueSettings reports the settings with which a queue can drop or refuse messages.
+func (s *survey) checkQueueSettings(f *findings) {
+	isLimited := func(q *Queue) bool { return q.Setting("max-length") != nil || q.Setting("max-length-bytes") != nil }
+	dropsHead := func(q *Queue) bool { return q.Setting("overflow") == nil || q.Setting("overflow") == "drop-head" }
+	f.about(s.bridged(func(q *Queue) bool { return isLimited(q) && dropsHead(q) }), warning, "length-limits",
+		"These queues drop their oldest messages when they are full. The messages of both sides together can exceed the limit.",
+		"Move the consumers before the publishers, or raise the limit in this cluster.")
+	f.about(s.bridged(func(q *Queue) bool { return isLimited(q) && !dropsHead(q) }), note, "full-queues",
+		"These queues refuse messages when they are full. The drain then waits.", "Keep a consumer on each of them in this cluster.")
+	f.about(s.bridged(func(q *Queue) bool {
+		limit := q.Setting("delivery-limit")
+		return limit != nil && !strings.HasPrefix(fmt.Sprint(limit), "-") || limit == nil && q.Type == "quorum" && IsRabbitMQ(s.old, 4, 0)
+	}), note, "delivery-limits", "These queues have a delivery limit. From RabbitMQ 4.0 on, the default is 20. Each lost connection of the migration counts as a delivery.",
+		"Keep the network between both sides stable, and give the queues a dead-letter exchange.")
+	f.about(s.bridged(func(q *Queue) bool { return q.Setting("message-ttl") != nil }), note, "ttl",
+		"A message's TTL begins anew when the message passes. That also holds for the property expiration.",
+		"If one of these queues serves as a delay, expect delays of up to twice the TTL.")
+	f.about(s.bridged(func(q *Queue) bool { return q.Setting("expires") != nil }), note, "expiring-queues",
+		"These queues expire when nobody uses them. The migration counts as a use.", "Expect them to stay until after the finish.")
+	f.about(s.bridged(func(q *Queue) bool { return !q.Durable }), note, "transient-queues",
+		"These queues are not durable. Their messages come, but are lost if the broker that holds them stops.", "Declare a queue as durable if its messages matter.")
+	f.about(s.bridged(func(q *Queue) bool {
+		return slices.Contains([]string{"down", "crashed", "stopped", "minority", "closed", "paused"}, q.State)
+	}), warning, "queues-down", "These queues don't deliver at present, so their messages can't come.", "Start the old broker's missing nodes, or repair the queues.")
+}
