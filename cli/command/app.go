@@ -85,7 +85,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			manage.UserCommand(), manage.VhostCommand(), manage.ShovelCommand(),
 			manage.StatusCommand(), manage.QueuesCommand(), manage.LeaderCommand(), manage.TransferCommand(), manage.ReplaceCommand(),
 			manage.DrainCommand(), manage.RemoveCommand(), manage.SetCommand(), manage.MoveCommand(), serve.RecoverCommand(), manage.RetryCommand(),
-			manage.BackupCommand(), manage.RestoreCommand(), manage.DefinitionsCommand(), serve.TranslateCommand(),
+			manage.BackupCommand(), manage.RestoreCommand(), manage.DefinitionsCommand(), manage.MigrateCommand(), serve.TranslateCommand(),
 			serve.LogCommand(), benchCommand(),
 			completionCommand(), versionCommand(),
 			hidden(messages.DeclareCommand()), hidden(messages.DeleteCommand()), // These are older names of commands.

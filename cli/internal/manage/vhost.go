@@ -100,13 +100,21 @@ func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string
 
 // confirm asks for confirmation if there is a terminal and --yes is not set.
 func confirm(c *cli.Context, question string, args ...any) error {
-	if c.Bool("yes") || !ui.IsTerminal(c.App.Reader) || !ui.IsTerminal(c.App.ErrWriter) {
+	if c.Bool("yes") || !canAsk(c) || agrees(c, fmt.Sprintf(question, args...)) {
 		return nil
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, question, args...)
+	return exit.Errorf(exit.Interrupted, "", "nothing was deleted")
+}
+
+// canAsk reports whether a user at a terminal can answer a question.
+func canAsk(c *cli.Context) bool {
+	return ui.IsTerminal(c.App.Reader) && ui.IsTerminal(c.App.ErrWriter)
+}
+
+// agrees asks a question, and reports whether the answer is yes.
+func agrees(c *cli.Context, question string) bool {
+	_, _ = fmt.Fprint(c.App.ErrWriter, question)
 	answer, _ := files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
-		return exit.Errorf(exit.Interrupted, "", "nothing was deleted")
-	}
-	return nil
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
 }

@@ -1,0 +1,104 @@
+package manage
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mattn/go-runewidth"
+
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+func TestTheAPIIsDerivedFromAnAMQPURL(t *testing.T) {
+	for to, want := range map[string]string{
+		"amqp://u:p@b1/shop":                       "http://u:p@b1:15672",
+		"amqp://[::1]:5673":                        "http://[::1]:15673",
+		"amqps://b1?cacertfile=ca.pem&heartbeat=5": "https://b1:15671?cacertfile=ca.pem",
+		"https://b1/prefix":                        "https://b1/prefix",
+		"amqp://b1:7000":                           "",
+	} {
+		u, _ := url.Parse(to)
+		if got, err := apiOf(u); (err != nil) != (want == "") || err == nil && got.String() != want {
+			t.Errorf("%s: got %v, %v; want %q", to, got, err, want)
+		}
+	}
+}
+
+const awkwardName = "a.long.name.that.services.make.for.their.queues.队列.\x1b[2J\n.and.that.goes.on.for.more.than.a.line"
+
+func bridging() *httpapi.Migration {
+	m := &httpapi.Migration{
+		OldBroker: httpapi.OldBroker{Product: "RabbitMQ", Version: "3.13.7", Nodes: 3}, Vhosts: []string{"/"}, Step: httpapi.StepBridge, Live: true,
+		ClientCount: 9, Clients: []httpapi.MigrationClient{{Name: awkwardName, Address: "10.0.0.7"}}, LeftOut: []string{awkwardName},
+	}
+	for i := range 50 {
+		m.Queues = append(m.Queues, httpapi.MigrationQueue{Vhost: "/", Name: fmt.Sprint(awkwardName, i), Checked: time.Unix(1, 0), There: 98112})
+	}
+	return m
+}
+
+func wantFitsATerminal(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for line := range strings.SplitSeq(text, "\n") {
+		if runewidth.StringWidth(line) > 80 || strings.ContainsFunc(line, ui.IsControl) {
+			t.Errorf("got the line %q, want at most 80 columns and no control character", line)
+		}
+	}
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("want %q in:\n%s", part, text)
+		}
+	}
+}
+
+func TestAMigrationFitsEightyColumns(t *testing.T) {
+	m := bridging()
+	m.Queues[49].Problem = "the queue is full"
+	var screen, summary, report strings.Builder
+	for _, l := range fit(migrationView{m}.blocks(80), ui.Size{Width: 80, Height: 24}) {
+		screen.WriteString(l.text + "\n")
+	}
+	wantFitsATerminal(t, screen.String(), "3 of 6: bridging", "9 clients", "move these clients", "the queue is full", `line49"  98,112`, "more")
+	err := errors.Join(printMigration(&summary, migrationView{m}), printReport(&report, &httpapi.MigrationReport{
+		Findings: []httpapi.Finding{{Level: httpapi.FindingLeftOut, Text: strings.Repeat("A stream stays. ", 9), Advice: "Keep it.", Objects: []string{awkwardName}, More: 7}},
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantFitsATerminal(t, summary.String(), "Left out", "line48")
+	wantFitsATerminal(t, report.String(), "Does not come along", "and 7 more", "→ Keep it.")
+}
+
+func TestTheLogOfAMigrationHasALineForEachChange(t *testing.T) {
+	var text strings.Builder
+	m, now := bridging(), time.Unix(0, 0)
+	l := &migrationLog{w: &text, now: func() time.Time { return now }}
+	for _, step := range []struct {
+		what    string
+		change  func()
+		trouble error
+		want    string // "" for no line
+	}{
+		{"the first status", func() {}, nil, "3 of 6: bridging"},
+		{"no change", func() { now = now.Add(time.Second) }, nil, ""},
+		{"new figures, too soon", func() { m.Queues[0].Moved = 5 }, nil, ""},
+		{"a warning", func() { m.Warnings = []string{"mind the limit"} }, nil, "warning: mind the limit"},
+		{"new figures, in time", func() { now = now.Add(figuresInterval) }, nil, "5 moved"},
+		{"no change for long", func() { now = now.Add(time.Hour) }, nil, ""},
+		{"a lost broker", func() {}, errors.New("cannot reach b1"), "cannot reach b1"},
+		{"the broker is still lost", func() {}, errors.New("cannot reach b1"), ""},
+		{"the next step", func() { m.Step = httpapi.StepDrain }, nil, "4 of 6: draining"},
+	} {
+		text.Reset()
+		step.change()
+		err := l.show(m, step.trouble)
+		if got := text.String(); err != nil || !strings.Contains(got, step.want) || step.want == "" && got != "" || strings.Contains(got, "\x1b") {
+			t.Errorf("%s: got %q, %v; want %q", step.what, got, err, step.want)
+		}
+	}
+}
