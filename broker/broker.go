@@ -21,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/management"
 	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/relocation"
@@ -71,6 +72,7 @@ type Broker struct {
 	alarms       *alarms.Monitor
 	management   *management.Source
 	http         *admin.Server
+	migrations   *migration.Service
 	link         *membership.Link
 	layout       *cluster.Layout
 	cluster      *cluster.Cluster

@@ -3,17 +3,24 @@ package broker
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/broker/internal/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// startLinks starts the engine for shovels, federation and moves. The engine starts before the broker
-// is ready, so that a broker with a slow start can leave its links to the other brokers.
+// startLinks starts the engine for shovels, federation, moves and the migration. The engine starts
+// before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
 	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.management.Connect, MoveBatch: b.http.MoveBatch, Logger: b.logger}
+	b.migrations = migration.New(migration.Config{
+		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,
+		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: admin.ReadDefinitionsLeniently},
+	})
 	serves := func() bool { return b.life.Ready() && b.management.Clients() != httpapi.ClientsStopped }
-	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves})
+	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves, PlanMore: b.migrations.Plan})
 }
 
 // stopLinks stops this broker's links before their local connections stop working. If the broker is

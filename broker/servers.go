@@ -38,7 +38,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
 	server := admin.New(admin.Config{
-		Source: source, Authenticator: source, Control: source, Metrics: registry, Version: BuildVersion,
+		Source: source, Authenticator: source, Control: source, Migrations: source, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
@@ -62,7 +62,7 @@ func (b *Broker) stopHTTP(ctx context.Context) error {
 func (b *Broker) components() management.Components {
 	return management.Components{
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,
-		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links,
+		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links, Migrations: b.migrations,
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,

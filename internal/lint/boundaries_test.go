@@ -42,7 +42,7 @@ var below = map[string][]string{
 	"broker/internal/backups":           {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":          {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/definitions":       {"lifecycle", "links", "metadata", "queueargs", "raftgroup"},
-	"broker/internal/management":        {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "links", "listeners", "membership", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
+	"broker/internal/management":        {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "links", "listeners", "membership", "messages", "metadata", "migration", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/migration/answers": {"links"},
 	"broker/internal/migration/copier":  {"definitions", "links", "metadata", "raftgroup"},
 	"broker/internal/metrics":           {},

@@ -1,16 +1,13 @@
 package admin
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // This file handles moves of messages out of a queue, which the cluster runs as links. Administrators
@@ -126,23 +123,7 @@ func (s *Server) stopMove(w http.ResponseWriter, r *http.Request, args []string)
 // this broker, so the queue's leader moves the batch with that user's present rights. MoveBatch also
 // returns the HTTP status that stands for its error.
 func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch httpapi.MoveRequest) (moved httpapi.Moved, status int, err error) {
-	path := apiPrefix + "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(batch.Queue) + "/messages/retry"
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(marshal(batch)))
-	if err != nil {
-		return moved, http.StatusBadRequest, err
-	}
-	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed a real user to have that name.
-		r = s.withOperator(r)
-	} else {
-		r = s.withViewer(r, user)
-	}
-	a := &answer{header: make(http.Header)}
-	s.asked.ServeHTTP(a, r)
-	if a.status == http.StatusOK {
-		err = json.Unmarshal(a.body.Bytes(), &moved)
-		return moved, a.status, err
-	}
-	failure := struct{ Reason string }{http.StatusText(a.status)}
-	_ = json.Unmarshal(a.body.Bytes(), &failure) // If the body has no reason, the status text is used.
-	return moved, a.status, errors.New(failure.Reason)
+	path := "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(batch.Queue) + "/messages/retry"
+	status, err = s.Call(ctx, user, http.MethodPost, path, batch, &moved)
+	return moved, status, err
 }

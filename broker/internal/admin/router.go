@@ -25,7 +25,7 @@ type route struct {
 // handler waits for a slot; the slots limit the number of concurrent requests. Requests from other
 // brokers need no slot. Otherwise two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
-	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.topicPermissionRoutes(),
+	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {

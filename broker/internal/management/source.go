@@ -24,6 +24,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -71,6 +72,7 @@ type Components struct {
 	Definitions *definitions.Store
 	Messages    *messages.Store
 	Links       *links.Engine
+	Migrations  *migration.Service
 }
 
 // Source implements admin.Source and admin.Authenticator. The broker serves HTTP while it is still

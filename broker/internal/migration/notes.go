@@ -21,7 +21,7 @@ const (
 	notePiece = 64 << 10
 )
 
-var errReplaced = errors.New("the migration has ended, or another attempt has taken it over")
+var errReplaced = errors.New("the migration has ended")
 
 func pieceName(note string, i int) string { return fmt.Sprintf("%s%s/%d", notePrefix, note, i) }
 
@@ -61,10 +61,10 @@ func putValues(ctx context.Context, metadata links.Metadata, fence topology.Migr
 	if len(values) == 0 {
 		return nil
 	}
-	if _, err := metadata.Change(ctx, appendValues(nil, fence, values)); err != nil {
-		return fmt.Errorf("no majority of the brokers has stored the migration's state: %w", err)
+	if err := commit(ctx, metadata, appendValues(nil, fence, values)); err != nil {
+		return err
 	}
-	var current topology.MigrationFence // The result of an op can be lost when the leader changes.
+	var current topology.MigrationFence
 	if metadata.View(func(s *topology.State) { current = s.MigrationFence() }); current != fence {
 		return errReplaced
 	}

@@ -32,7 +32,7 @@ type parts struct {
 type vhostBridges interface {
 	// run follows session.mode until ctx ends. It is called again after an error.
 	run(ctx context.Context) error
-	// figures returns the live figures of every bridged queue. The driver fills in the stored counts.
+	// figures returns the live figures of every bridged queue.
 	// The result complete is false until the bridges know which queues exist. It does not block.
 	figures() (queues []httpapi.MigrationQueue, complete bool)
 }

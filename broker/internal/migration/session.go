@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -44,6 +45,7 @@ type session struct {
 	// vhosts and oldBroker come from the report at the start of the migration.
 	vhosts    []string
 	oldBroker httpapi.OldBroker
+	old       *oldbroker.Client
 	timing    Timing
 	logger    *slog.Logger
 	call      Call

@@ -1,0 +1,217 @@
+package migration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+var errNoRights = errors.New("the migration's owner is no administrator any more: an administrator must run the command again")
+
+// driver takes a migration through its steps during one attempt. It follows the stored record, and
+// keeps nothing that a later attempt needs.
+type driver struct {
+	*session
+	parts    parts
+	metadata links.Metadata
+	fence    topology.MigrationFence
+
+	// live holds what the status shows beyond the record.
+	live struct {
+		sync.Mutex
+		workers *workers // nil while no bridges run
+		waiting string
+		problem string
+	}
+}
+
+// run returns nil only after ctx has ended. The engine would take an earlier nil for the end of a
+// shovel, and delete the record.
+func (d *driver) run(ctx context.Context) error {
+	for {
+		r, err := d.read()
+		switch {
+		case errors.Is(err, errReplaced), err == nil && r.Step == httpapi.StepDone:
+			<-ctx.Done()
+			return nil
+		case err != nil:
+		case r.Step == httpapi.StepCancel:
+			err = d.cancel(ctx)
+		case r.Step == httpapi.StepMake:
+			err = d.makeDefinitions(ctx)
+		case r.Phase == phaseCleanUp:
+			err = d.cleanUp(ctx, r)
+		case r.Phase == phaseClose:
+			err = d.close(ctx, r)
+		default:
+			err = d.bridge(ctx, r)
+		}
+		if err != nil && !errors.Is(err, errReplaced) {
+			if ctx.Err() == nil {
+				d.show("", err.Error())
+			}
+			return err
+		}
+	}
+}
+
+func (d *driver) read() (*record, error) {
+	switch r := readRecord(d.metadata); {
+	case r == nil || r.fence != d.fence:
+		return nil, errReplaced
+	case !r.hasRights:
+		return nil, errNoRights
+	default:
+		return r, nil
+	}
+}
+
+// change applies a change to the record, unless a request has changed the position since it was read.
+func (d *driver) change(ctx context.Context, from position, change func(*record)) error {
+	return changeRecord(ctx, d.metadata, d.fence, "", func(r *record) error {
+		if r.position == from {
+			change(r)
+		}
+		return nil
+	})
+}
+
+// show sets the texts of the status. A migration with a problem counts as a link that is down.
+func (d *driver) show(waiting, problem string) {
+	if problem == "" {
+		d.attempt.Running(false)
+	} else {
+		d.attempt.Update(func(l *httpapi.Link) {
+			if l.State != httpapi.LinkTerminated {
+				l.State, l.Since = httpapi.LinkTerminated, time.Now()
+			}
+			l.Reason, l.LastError, l.LastErrorAt = problem, problem, time.Now()
+		})
+	}
+	d.live.Lock()
+	defer d.live.Unlock()
+	d.live.waiting, d.live.problem = waiting, problem
+}
+
+func (d *driver) setWorkers(w *workers) {
+	d.live.Lock()
+	defer d.live.Unlock()
+	d.live.workers = w
+}
+
+func (d *driver) makeDefinitions(ctx context.Context) error {
+	made, leftOut, err := d.parts.makeDefinitions(ctx, d.session)
+	if err != nil {
+		return fmt.Errorf("copying the definitions: %w", err)
+	}
+	return changeRecord(ctx, d.metadata, d.fence, "", func(r *record) error {
+		if next := r.position; next.Step == httpapi.StepMake {
+			next.Step, r.Made = httpapi.StepBridge, made
+			r.moveTo(next)
+			r.addLeftOut(leftOut)
+		}
+		return nil
+	})
+}
+
+// bridge runs the workers from the step bridge to the end of the last drain.
+func (d *driver) bridge(ctx context.Context, r *record) error {
+	d.show("", "")
+	d.setMode(r.mode())
+	w := startWorkers(ctx, d.session, d.parts)
+	d.setWorkers(w)
+	defer d.setWorkers(nil)
+	defer func() { _ = w.stop(ctx) }() // If the write fails, the stored bound of extra copies still holds.
+	if err := d.follow(ctx, w); err != nil {
+		return err
+	}
+	return w.stop(ctx)
+}
+
+// follow applies the steps to each new survey. It returns nil when the workers are no longer needed.
+func (d *driver) follow(ctx context.Context, w *workers) error {
+	var watching *watch
+	var watched mode
+	for finishing := false; ; {
+		r, err := d.read()
+		if err != nil || r.Phase != phaseLastDrain || r.Step == httpapi.StepCancel {
+			return err
+		}
+		d.setMode(r.mode())
+		if r.Step == httpapi.StepFinish && !finishing {
+			if err := d.lockOutUsers(ctx, r); err != nil {
+				return err
+			}
+			finishing, watching = true, nil
+		}
+		queues, complete := w.figures()
+		if watching == nil || watched != r.mode() {
+			watching, watched = &watch{began: time.Now()}, r.mode()
+			watching.passed = factsOf(&survey{mode: watched}, queues, complete).passed
+			d.show("", "")
+		}
+		if v := w.surveyed.Load(); v != nil && v.mode == watched {
+			if err := d.decide(ctx, r, watching, v, factsOf(v, queues, complete)); err != nil {
+				return err
+			}
+		}
+		if err := base.Sleep(ctx, d.timing.Poll); err != nil {
+			return err
+		}
+	}
+}
+
+// decide stores the position that follows from the facts.
+func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *survey, f facts) error {
+	next, waiting := r.position, ""
+	switch {
+	case r.bridgesMessages():
+		next, waiting = watching.next(r.position, f, d.timing.Quiet)
+	case r.Step == httpapi.StepFinish:
+		next.Phase = phaseCleanUp
+	default:
+		next.Step = httpapi.StepReady
+	}
+	if v.err != nil {
+		d.show("", v.err.Error())
+	} else {
+		d.show(waiting, "")
+	}
+	if next == r.position {
+		return d.addVhosts(ctx, r, v)
+	}
+	if next.Step != r.Step {
+		d.logger.Info("the migration goes to another step", "step", next.Step, "back", next.Back)
+	}
+	return d.change(ctx, r.position, func(r *record) {
+		if r.moveTo(next); next.Phase == phaseCleanUp && f.remaining != "" && r.bridgesMessages() {
+			r.addRemarks("messages may have stayed at " + leavingSide(r.Back) + ": " + f.remaining)
+		}
+	})
+}
+
+// addVhosts extends the migration to the vhosts that were made at the old broker since the start, once
+// this cluster has them too. The engine then restarts the link.
+func (d *driver) addVhosts(ctx context.Context, r *record, v *survey) error {
+	var added []string
+	d.metadata.View(func(s *topology.State) {
+		for _, vhost := range v.vhosts {
+			if _, exists := s.Vhost(vhost); exists && !slices.Contains(r.Vhosts, vhost) {
+				added = append(added, vhost)
+			}
+		}
+	})
+	all := slices.Sorted(slices.Values(append(added, r.Vhosts...)))
+	if len(added) == 0 || len(encode(all))+len(encode(r.Source)) > maxSourceBytes {
+		return nil
+	}
+	return d.change(ctx, r.position, func(r *record) { r.Vhosts = all })
+}
