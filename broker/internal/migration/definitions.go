@@ -56,8 +56,7 @@ func makeDefinitions(ctx context.Context, s *session) (made httpapi.MigrationTot
 	defer cancel()
 	err = withCopier(s, func(c *copier.Copier) error {
 		result, err := c.Make(ctx)
-		n := result.Coming
-		made = httpapi.MigrationTotals{Users: n["user"], Policies: n["policy"], Exchanges: n["exchange"], Queues: n["queue"], Bindings: n["binding"]}
+		made = totalsOf(result)
 		leftOut = describeLeftOut(result.LeftOut)
 		return err
 	})

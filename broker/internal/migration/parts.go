@@ -41,6 +41,7 @@ func allParts() parts {
 	var p parts
 
 	// The report.
+	p.look = look
 
 	// The definitions.
 	p.makeDefinitions, p.syncDefinitions, p.makeHeldBack = makeDefinitions, syncDefinitions, makeHeldBack

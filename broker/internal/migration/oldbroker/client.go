@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 const (
 	// NoAPI is the value of Config.API that turns the management API off.
-	NoAPI = "none"
+	NoAPI = httpapi.NoAPI
 	// ConnectionPrefix begins the name of every connection of a migration.
-	ConnectionPrefix = "MirrorMQ migration"
+	ConnectionPrefix = links.MigrationConnection
 	// HelperPrefix begins the name of every queue and exchange that a migration makes for itself.
 	HelperPrefix = "mirrormq.migration."
 

@@ -1,0 +1,57 @@
+package migration
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// look is the step look. It changes nothing on either side.
+func look(ctx context.Context, s *session) (httpapi.MigrationReport, error) {
+	old, err := oldbroker.New(oldbroker.Config{
+		URIs: s.source.URIs, API: s.source.API, Vhosts: s.source.Vhosts, Definitions: s.source.Definitions, Queues: s.source.Queues,
+	})
+	if err != nil {
+		return httpapi.MigrationReport{}, err
+	}
+	defer old.Close()
+	_, id := s.attempt.Config.Cluster()
+	return old.Look(ctx, oldbroker.LookConfig{
+		ClusterID: id, FreeDisk: freeDisk(ctx, s), Ordered: s.source.Ordered,
+		Preview: func(ctx context.Context, old httpapi.OldBroker, definitions []byte) (oldbroker.Preview, error) {
+			return preview(ctx, s, copier.Export{JSON: definitions, LimitsDeliveries: oldbroker.IsRabbitMQ(old, 4, 0)})
+		},
+	})
+}
+
+// preview tries the step make with the given definitions.
+func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.Preview, error) {
+	c := s.copying
+	c.Logger, c.Owner, c.Vhosts = s.logger, s.attempt.Owner, s.source.Vhosts
+	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
+	result, err := copier.New(c).Preview(ctx)
+	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack}, err
+}
+
+func totalsOf(result copier.Result) httpapi.MigrationTotals {
+	n := result.Coming
+	return httpapi.MigrationTotals{Users: n["user"], Policies: n["policy"], Exchanges: n["exchange"], Queues: n["queue"], Bindings: n["binding"]}
+}
+
+// freeDisk returns the bytes that the fullest broker can store before its disk alarm, or -1 if no
+// broker has told its free space.
+func freeDisk(ctx context.Context, s *session) int64 {
+	least := int64(-1)
+	var nodes []httpapi.Node
+	if _, err := s.callHere(ctx, "GET", "nodes", nil, &nodes); err != nil {
+		return least
+	}
+	for _, node := range nodes {
+		if free := max(node.DiskFree-node.DiskFreeLimit, 0); node.DiskFree > 0 && (least < 0 || free < least) {
+			least = free
+		}
+	}
+	return least
+}
