@@ -31,7 +31,8 @@ func newBridges(s *session, vhost string) *bridges {
 			b.updateCounts(queue)
 			return s.counts.store(ctx)
 		},
-		Poll: s.timing.Poll, Turn: s.timing.Turn, MaxPause: s.timing.MaxRetry,
+		Rewrite: s.rewriteReplyTo(vhost),
+		Poll:    s.timing.Poll, Turn: s.timing.Turn, MaxPause: s.timing.MaxRetry,
 	})
 	return b
 }
