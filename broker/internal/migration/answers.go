@@ -49,9 +49,11 @@ func (s *session) relay(vhost string) *answers.Relay {
 }
 
 // rewriteReplyTo returns the hook that the bridges of a vhost call for each message.
-func (s *session) rewriteReplyTo(vhost string) func(toOld bool, out *links.Outgoing) {
+func (s *session) rewriteReplyTo(vhost string) func(context.Context, bool, *links.Outgoing) {
 	relay := s.relay(vhost)
-	return func(toOld bool, out *links.Outgoing) { out.ReplyTo = relay.ReplyTo(toOld, out.ReplyTo) }
+	return func(_ context.Context, toOld bool, out *links.Outgoing) {
+		out.ReplyTo = relay.ReplyTo(toOld, out.ReplyTo)
+	}
 }
 
 func runAnswers(ctx context.Context, s *session, vhost string) error {
