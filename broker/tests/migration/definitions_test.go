@@ -1,0 +1,182 @@
+package migration
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// serveExport puts a proxy before the old broker's API. The proxy answers some paths with fixed texts. The
+// result counts the requests for the definitions.
+func (s *sides) serveExport(answers map[string]string) *atomic.Int64 {
+	var exports atomic.Int64
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.old.HTTPAddr().String()})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/definitions" {
+			exports.Add(1)
+		}
+		if text, fixed := answers[r.URL.Path]; fixed {
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write([]byte(text))
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	s.t.Cleanup(server.Close)
+	s.source.API = "http://guest:guest@" + server.Listener.Addr().String()
+	return &exports
+}
+
+// expectDefinitions checks a part of each answer. An empty part expects 404.
+func expectDefinitions(t *testing.T, b *broker.Broker, parts map[string]string) {
+	t.Helper()
+	for path, want := range parts {
+		code, got := bt.Try(t, b, bt.Guest, "GET", path, "")
+		if want == "" && code != 404 || want != "" && (code != 200 || !strings.Contains(got, want)) {
+			t.Errorf("GET %s answered %d %s, want %q (\"\" means 404)", path, code, got, want)
+		}
+	}
+}
+
+func awaitDefinition(t *testing.T, b *broker.Broker, path string, want int) {
+	t.Helper()
+	bt.Eventually(t, path+" to answer "+http.StatusText(want), func() bool {
+		code, _ := bt.Try(t, b, bt.Guest, "GET", path, "")
+		return code == want
+	})
+}
+
+const exportOfRabbitMQ4 = `{
+"vhosts":[{"name":"/","metadata":{"default_queue_type":"quorum"}}],
+"users":[{"name":"guest","password":"other","tags":[]},{"name":"app","password":"secret","tags":["management"]},{"name":"monitoring-AWS-OWNED-DO-NOT-DELETE","password":"p"}],
+"permissions":[{"user":"guest","vhost":"/","configure":"^$","write":"^$","read":"^$"},{"user":"app","vhost":"/","configure":".*","write":".*","read":".*"},
+  {"user":"monitoring-AWS-OWNED-DO-NOT-DELETE","vhost":"/","configure":"","write":"","read":""}],
+"global_parameters":[{"name":"cluster_name","value":"rabbit@old"},{"name":"team","value":"shop"}],
+"policies":[{"name":"ha","vhost":"/","pattern":"^plain","definition":{"ha-mode":"all"}},
+  {"name":"many","vhost":"/","pattern":"^patient$","definition":{"delivery-limit":99}},
+  {"name":"federate","vhost":"/","pattern":"^shop$","apply-to":"exchanges","definition":{"federation-upstream-set":"none","alternate-exchange":"amq.fanout"}}],
+"parameters":[{"component":"operator_policy","vhost":"/","name":"default_operator_policy_AWS_managed","value":{"pattern":".*","definition":{"queue-version":2}}},
+  {"component":"operator_policy","vhost":"/","name":"cap","value":{"pattern":"^capped$","priority":3,"definition":{"max-length":7}}},
+  {"component":"shovel","vhost":"/","name":"carry","value":{"src-uri":"amqp://","src-queue":"plain","dest-uri":"amqp://","dest-queue":"lavin"}}],
+"exchanges":[{"name":"shop","vhost":"/","type":"topic"},{"name":"later","vhost":"/","type":"x-delayed-message"},{"name":"broken","vhost":"/","type":"topic","durable":1}],
+"queues":[{"name":"plain","vhost":"/"},{"name":"lavin","vhost":"/","arguments":{"x-delivery-limit":3,"x-max-length":9}},
+  {"name":"jobs","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"patient","vhost":"/","arguments":{"x-queue-type":"quorum"}},
+  {"name":"capped","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"own","vhost":"/","arguments":{"x-queue-type":"quorum","x-delivery-limit":50}},
+  {"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}},{"name":"listener","vhost":"/","auto_delete":true}],
+"bindings":[{"source":"shop","vhost":"/","destination":"jobs","destination_type":"queue","routing_key":"job"},
+  {"source":"shop","vhost":"/","destination":"listener","destination_type":"queue"},{"source":"later","vhost":"/","destination":"jobs","destination_type":"queue"}]}`
+
+func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old := bt.NewClient(t, s.old)
+	for _, name := range []string{"plain", "lavin", "jobs", "patient", "capped", "own"} {
+		old.Declare(name, nil)
+	}
+	s.serveExport(map[string]string{"/api/definitions": exportOfRabbitMQ4, "/api/overview": `{"product_name":"RabbitMQ","product_version":"4.1.0"}`})
+	bt.Request(t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200)
+	expectDefinitions(t, s.here, map[string]string{"queues/%2f/plain": "", "users/app": ""})
+
+	m := s.start()
+	want := []string{
+		"exchange 'broken'", "policy 'default_operator_policy_AWS_managed'", "user 'monitoring-AWS", "queue 'events'", "exchange 'later'",
+		"permission 'monitoring-AWS", "binding 'jobs'", "policy 'ha'", "x-delivery-limit of queue 'lavin'", "password and tags of user 'guest'",
+	}
+	if !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
+		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
+	}
+	if want := (httpapi.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 6, Bindings: 1}); m.Made != want {
+		t.Errorf("the migration made %+v, want %+v", m.Made, want)
+	}
+	bt.Request(t, s.here, "app:secret", "GET", "whoami", "", 200)
+	expectDefinitions(t, s.here, map[string]string{
+		"permissions/%2f/guest": `"read":".*"`, "global-parameters/team": "shop", "queues/%2f/listener": "", "parameters/shovel/%2f/carry": "",
+		"queues/%2f/plain": `"type":"classic"`, "queues/%2f/lavin": `"x-max-length":9`, "bindings/%2f/e/shop/q/jobs/job": "job",
+		"policies/%2f/federate": `"definition":{"alternate-exchange":"amq.fanout"}`,
+	})
+	if got := bt.Request(t, s.here, bt.Guest, "GET", "global-parameters/cluster_name", "", 200); strings.Contains(got, "rabbit@old") {
+		t.Errorf("the cluster's name is %s, want its own name", got)
+	}
+	for queue, want := range map[string]string{
+		"jobs": `{"delivery-limit":20}`, "patient": `{"delivery-limit":99}`, "capped": `{"delivery-limit":20,"max-length":7}`, "own": `{}`,
+	} {
+		got := bt.Get[map[string]json.RawMessage](t, s.here, "queues/%2f/"+queue)["effective_policy_definition"]
+		if string(got) != want {
+			t.Errorf("the policies of the queue %s say %s, want %s", queue, got, want)
+		}
+	}
+	bt.NewClient(t, s.here).Declare("jobs", amqp.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
+
+	s.request("drain")
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish?force=true")
+	s.awaitStep(httpapi.StepDone)
+	expectDefinitions(t, s.here, map[string]string{"parameters/shovel/%2f/carry": "lavin", "policies/%2f/federate": "federation-upstream-set"})
+}
+
+func TestAdditionsAndUnbindingsAreCopiedButDeletionsAreNot(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	exports := s.serveExport(nil)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	here.Declare("ours", nil)
+	for _, name := range []string{"a", "b"} {
+		old.Declare(name, nil)
+		old.Bind(name, "first", "amq.direct")
+	}
+	s.start()
+
+	old.Declare("from old", amqp.Table{"x-max-length": int32(5)})
+	old.Bind("from old", "k", "amq.topic")
+	bt.AddUser(t, s.old, ".*", ".*", ".*")
+	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/late", `{"pattern":"^none","definition":{"max-length":1}}`, 201)
+	here.DeclareExchange("x", "topic")
+	here.Declare("from here", nil)
+	here.Bind("from here", "k", "x")
+	awaitDefinition(t, s.here, "bindings/%2f/e/amq.topic/q/from%20old/k", 200)
+	awaitDefinition(t, s.here, "policies/%2f/late", 200)
+	awaitDefinition(t, s.old, "bindings/%2f/e/x/q/from%20here/k", 200)
+	if got, want := bt.Request(t, s.here, bt.Guest, "GET", "permissions", "", 200), bt.Request(t, s.old, bt.Guest, "GET", "permissions", "", 200); got != want {
+		t.Errorf("the permissions here are %s, want %s", got, want)
+	}
+
+	bt.Request(t, s.old, bt.Guest, "DELETE", "bindings/%2f/e/x/q/from%20here/k", "", 204)
+	bt.Request(t, s.here, bt.Guest, "DELETE", "bindings/%2f/e/amq.topic/q/from%20old/k", "", 204)
+	awaitDefinition(t, s.here, "bindings/%2f/e/x/q/from%20here/k", 404)
+	awaitDefinition(t, s.old, "bindings/%2f/e/amq.topic/q/from%20old/k", 404)
+
+	bt.Request(t, s.old, bt.Guest, "DELETE", "queues/%2f/a", "", 204)
+	bt.Request(t, s.here, bt.Guest, "DELETE", "queues/%2f/b", "", 204)
+	before := exports.Load()
+	bt.Eventually(t, "four more rounds", func() bool { return exports.Load() > before+4 })
+	expectDefinitions(t, s.old, map[string]string{"queues/%2f/a": "", "queues/%2f/ours": "", "bindings/%2f/e/amq.direct/q/b/first": "first"})
+	expectDefinitions(t, s.here, map[string]string{"queues/%2f/b": "", "bindings/%2f/e/amq.direct/q/a/first": "first"})
+}
+
+func TestADeletedQueueStaysDeletedAfterARestart(t *testing.T) {
+	t.Parallel()
+	s, data := startSides(t), t.TempDir()
+	s.here = bt.StartIn(t, data)
+	old := bt.NewClient(t, s.old)
+	old.Declare("deleted", nil)
+	s.start()
+	bt.Request(t, s.here, bt.Guest, "DELETE", "queues/%2f/deleted", "", 204)
+	bt.StopBroker(t, s.here)
+	old.Declare("added", nil)
+	s.here = bt.StartIn(t, data)
+	awaitDefinition(t, s.here, "queues/%2f/added", 200)
+	expectDefinitions(t, s.here, map[string]string{"queues/%2f/deleted": ""})
+}
