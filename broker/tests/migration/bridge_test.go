@@ -1,0 +1,262 @@
+package migration
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// bridged returns the figures of one queue, or zero.
+func bridged(m httpapi.Migration, name string) httpapi.MigrationQueue {
+	for _, q := range m.Queues {
+		if q.Name == name {
+			return q
+		}
+	}
+	return httpapi.MigrationQueue{}
+}
+
+func (s *sides) awaitBridge(name, what string, holds func(httpapi.MigrationQueue) bool) httpapi.MigrationQueue {
+	s.t.Helper()
+	return bridged(s.await(what, func(m httpapi.Migration) bool { return holds(bridged(m, name)) }), name)
+}
+
+func consumeWithAcks(c bt.Client, queue, tag string, exclusive bool) <-chan amqp091.Delivery {
+	c.T.Helper()
+	return bt.ValueOf[<-chan amqp091.Delivery](c.T)(c.Consume(queue, tag, false, exclusive, false, false, nil))
+}
+
+func TestAMessageFollowsItsConsumerAndStaysTheSame(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	old.DeclareExchange("events", "topic")
+	old.Declare("jobs", amqp091.Table{"x-queue-type": "quorum"})
+	old.Declare("audit", nil)
+	old.Bind("jobs", "job.*", "events")
+	old.Bind("audit", "#", "events")
+	headers := amqp091.Table{"CC": []any{"audit"}, "x-original-exchange": "the user's"}
+	old.PublishAll("events", "job.new", amqp091.Publishing{Body: []byte("job"), Headers: headers, UserId: "guest"})
+	s.start()
+
+	d := bt.Next(t, consumeWithAcks(here, "jobs", "first", false))
+	if d.Exchange != "events" || d.RoutingKey != "job.new" || d.Redelivered || d.UserId != "guest" || fmt.Sprint(d.Headers) != fmt.Sprint(headers) {
+		t.Errorf("got %+v, want the message as it was published", d)
+	}
+	bt.Must(t, here.Cancel("first", false))
+	bt.Must(t, d.Nack(false, true))
+
+	d = bt.Next(t, consumeWithAcks(old, "jobs", "second", false))
+	if d.RoutingKey != "job.new" || d.Headers["x-redelivered"] != true {
+		t.Errorf("got %+v at the old broker, want the routing key and the header x-redelivered", d)
+	}
+	bt.Must(t, old.Cancel("second", false))
+	bt.Must(t, d.Nack(false, true))
+
+	// The bridge's own consumer must not keep an exclusive one out.
+	d = bt.Next(t, consumeWithAcks(here, "jobs", "third", true))
+	headers["x-delivery-count"] = 1
+	if d.Exchange != "events" || d.RoutingKey != "job.new" || !d.Redelivered || fmt.Sprint(d.Headers) != fmt.Sprint(headers) {
+		t.Errorf("got %+v, want the original message with the redelivered flag", d)
+	}
+	s.awaitBridge("jobs", "two moves and one return", func(q httpapi.MigrationQueue) bool { return q.Moved == 2 && q.Returned == 1 })
+	if there, copies := old.Messages("audit"), here.Messages("audit"); there != 1 || copies != 0 {
+		t.Errorf("BROKEN PROMISE: the other queue holds %d messages there and %d here, want 1 and 0", there, copies)
+	}
+}
+
+func TestAnExclusiveConsumerMovesWhileItsMessagesReturn(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	old.Declare("jobs", nil)
+	before := consumeWithAcks(old, "jobs", "worker", true)
+	s.start()
+	here.PublishRange("jobs", 0, 5)
+	bt.ExpectRange(t, before, 0, 5)
+	after := consumeWithAcks(here, "jobs", "worker", true) // The bridge still consumes here.
+	bt.Must(t, old.Cancel("worker", false))
+	old.PublishRange("jobs", 5, 10)
+	bt.ExpectRange(t, after, 5, 10)
+}
+
+func TestADrainKeepsFlagsPrioritiesAndTTLsAndPassesLengthLimits(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	old.Declare("full", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"})
+	old.Declare("ranked", amqp091.Table{"x-max-priority": int32(5)})
+	old.Declare("brief", nil)
+	old.PublishConfirmed("full", bt.Texts("c d")...)
+	old.PublishConfirmed("ranked", amqp091.Publishing{Body: []byte("high"), Priority: 4})
+	old.PublishConfirmed("brief", bt.Texts("late")...)
+	for _, queue := range []string{"ranked", "brief"} {
+		d, _, err := old.Get(queue, false)
+		bt.Must(t, err)
+		bt.Must(t, d.Nack(false, true))
+	}
+	s.start()
+	bt.Request(t, s.here, bt.Guest, "PUT", "policies/%2F/ttl", `{"pattern":"^brief$","definition":{"message-ttl":300}}`, 201)
+	here.PublishConfirmed("full", bt.Texts("a b")...)
+	here.PublishConfirmed("ranked", bt.Texts("low")...)
+	s.request("drain?force=true")
+	for queue, moved := range map[string]uint64{"full": 2, "ranked": 1, "brief": 1} {
+		s.awaitBridge(queue, "the drain of "+queue, func(q httpapi.MigrationQueue) bool { return q.Moved == moved })
+	}
+	here.ExpectQueue("full", "a b c d")
+	ranked := here.Subscribe("ranked")
+	if high, low := bt.Next(t, ranked), bt.Next(t, ranked); string(high.Body) != "high" || !high.Redelivered || low.Redelivered {
+		t.Errorf("got %s and then %s, want the flagged message of high priority, and then an unflagged one", bt.Marked(high), bt.Marked(low))
+	}
+	bt.AwaitEmpty(t, s.here, "brief")
+}
+
+func TestMoreQueuesThanChannelsTakeTurns(t *testing.T) {
+	t.Parallel()
+	const queues = 50
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	for i := range queues {
+		old.Declare(fmt.Sprint("q", i), nil)
+		old.PublishRange(fmt.Sprint("q", i), 0, 3)
+	}
+	s.source.URIs[0] += "?channel_max=45"
+	s.start()
+	var subscriptions []<-chan amqp091.Delivery
+	for i := range queues {
+		subscriptions = append(subscriptions, here.Subscribe(fmt.Sprint("q", i)))
+	}
+	for _, deliveries := range subscriptions {
+		bt.ExpectRange(t, deliveries, 0, 3)
+	}
+}
+
+// cutter is a TCP proxy that can drop what its clients send, and close its connections.
+type cutter struct {
+	deaf atomic.Bool
+	mu   struct {
+		sync.Mutex
+		sockets []net.Conn
+	}
+}
+
+// cutterTo puts a cutter between the migration and the old broker's AMQP port.
+func cutterTo(s *sides) *cutter {
+	c, listener := new(cutter), bt.ListenLoopback(s.t)
+	s.source.URIs = []string{"amqp://guest:guest@" + listener.Addr().String()}
+	var goroutines sync.WaitGroup
+	accepted := make(chan struct{})
+	go func() {
+		defer close(accepted)
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", s.old.AMQPAddr().String())
+			if err != nil {
+				client.Close()
+				continue
+			}
+			c.mu.Lock()
+			c.mu.sockets = append(c.mu.sockets, client, server)
+			c.mu.Unlock()
+			goroutines.Go(func() { _, _ = io.Copy(client, server); client.Close() })
+			goroutines.Go(func() { _, _ = io.Copy(unlessDeaf{server, c}, client); server.Close() })
+		}
+	}()
+	s.t.Cleanup(func() {
+		listener.Close()
+		<-accepted
+		c.cut()
+		goroutines.Wait()
+	})
+	return c
+}
+
+func (c *cutter) cut() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, socket := range c.mu.sockets {
+		socket.Close()
+	}
+	c.mu.sockets = nil
+	c.deaf.Store(false)
+}
+
+type unlessDeaf struct {
+	to     io.Writer
+	cutter *cutter
+}
+
+func (w unlessDeaf) Write(p []byte) (int, error) {
+	if w.cutter.deaf.Load() {
+		return len(p), nil
+	}
+	return w.to.Write(p)
+}
+
+func TestLostAcksAreFlaggedAndCounted(t *testing.T) {
+	t.Parallel()
+	const messages = 30
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	old.Declare("jobs", nil)
+	proxy := cutterTo(s)
+	s.start()
+	deliveries := here.Subscribe("jobs")
+	bt.Eventually(t, "the bridge's consumer", func() bool {
+		return bt.ValueOf[amqp091.Queue](t)(old.QueueDeclarePassive("jobs", true, false, false, false, nil)).Consumers == 1
+	})
+	proxy.deaf.Store(true)
+	old.PublishRange("jobs", 0, messages)
+	first := bt.Next(t, deliveries)
+	proxy.cut()
+	old.PublishConfirmed("jobs", bt.Texts("end")...)
+	seen, extra := map[string]bool{}, uint64(0)
+	for d := first; string(d.Body) != "end"; d = bt.Next(t, deliveries) {
+		if seen[string(d.Body)] {
+			if extra++; !d.Redelivered {
+				t.Errorf("BROKEN PROMISE: message %s came twice without the redelivered flag", d.Body)
+			}
+		}
+		seen[string(d.Body)] = true
+	}
+	if len(seen) != messages || extra == 0 {
+		t.Errorf("BROKEN PROMISE: got %d different messages and %d repeats, want %d and some repeats", len(seen), extra, messages)
+	}
+	s.awaitBridge("jobs", "a bound of the repeats", func(q httpapi.MigrationQueue) bool { return q.Twice >= extra })
+}
+
+func TestABridgeStopsBeforeItUsesUpADeliveryLimit(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	old.Declare("jobs", amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(4)})
+	old.Declare("other", nil)
+	s.source.URIs[0] += "?frame_max=8192"
+	s.start()
+	// The header does not fit into a frame of the bridge, so the message can never return.
+	here.PublishConfirmed("jobs", amqp091.Publishing{Headers: amqp091.Table{"large": strings.Repeat("x", 9000)}})
+	for !strings.Contains(bridged(s.status(), "jobs").Problem, "has stopped") {
+		consumeWithAcks(old, "jobs", "worker", false)
+		s.awaitBridge("jobs", "a problem", func(q httpapi.MigrationQueue) bool { return q.InFlight == 1 && q.Problem != "" })
+		bt.Must(t, old.Cancel("worker", false))
+		s.awaitBridge("jobs", "the message to be ready", func(q httpapi.MigrationQueue) bool { return q.InFlight == 0 && q.Here == 1 })
+	}
+	consumeWithAcks(old, "jobs", "worker", false)
+	here.PublishRange("other", 0, 3)
+	bt.ExpectRange(t, old.Subscribe("other"), 0, 3)
+	if n := here.Messages("jobs"); n != 1 {
+		t.Errorf("the queue holds %d ready messages, want 1", n)
+	}
+}
