@@ -286,7 +286,7 @@ func (a *Client) receive(path string, answer *http.Response, v any) error {
 			return exit.Errorf(exit.Failure, "is --api a management API?", "%s sent no JSON: %w", a.Host(), err)
 		}
 		return nil
-	case http.StatusCreated, http.StatusNoContent:
+	case http.StatusCreated, http.StatusAccepted, http.StatusNoContent:
 		return nil
 	}
 	return a.StatusError(path, answer, text)

@@ -123,8 +123,8 @@ func checkMigrateFlags(c *cli.Context) error {
 		return exit.Usagef("--from-api none needs --from, and either --definitions or --queue")
 	case listed && c.IsSet("from-api") && c.String("from-api") != httpapi.NoAPI:
 		return exit.Usagef("--definitions and --queue replace the management API, so they can't be combined with its URL")
-	case c.Duration("quiet-time") < time.Millisecond:
-		return exit.Usagef("--quiet-time must be positive, such as 10s")
+	case c.Duration("quiet-time") < 100*time.Millisecond || c.Duration("quiet-time") > 10*time.Minute:
+		return exit.Usagef("--quiet-time must be from 100ms to 10m")
 	}
 	return nil
 }
@@ -163,8 +163,13 @@ func changeMigration(c *cli.Context, m *httpapi.Migration) error {
 		} else if flag == "finish" && c.Bool("force") {
 			path += "?force=true"
 		}
-		if err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Do(ctx, method, path, nil, nil) }); err != nil {
-			return err
+		err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Do(ctx, method, path, nil, &httpapi.Migration{}) })
+		if err != nil {
+			f := exit.Classify(err)
+			if flag == "finish" && f.Code == exit.Refused && f.Hint == "" && m.Step != httpapi.StepMake {
+				f.Hint = "--drain requests the drain, and --finish --force ignores the clients that remain"
+			}
+			return f
 		}
 	}
 	return nil

@@ -153,6 +153,7 @@ func errBlocked() error {
 // renews the credentials. The argument is the cluster's migration, or nil.
 func startMigration(c *cli.Context, m *httpapi.Migration) error {
 	if m != nil && isFinishedAlready(c, m) {
+		ui.Say(c, "This migration was finished before. To start anew, first forget it with --cancel.")
 		return nil
 	}
 	source, err := migrationSource(c)
@@ -163,6 +164,8 @@ func startMigration(c *cli.Context, m *httpapi.Migration) error {
 		if err := approveStart(c, source); err != nil {
 			return err
 		}
+	} else if isSameOldBroker(c, m) {
+		ui.Say(c, "The migration runs already, with the options of its start.")
 	}
 	return api.With(c, func(ctx context.Context, a *api.Client) error {
 		return a.Do(ctx, http.MethodPut, "migration", source, &httpapi.Migration{})

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -108,4 +109,32 @@ func wantPrinted(t *testing.T, r clitest.Result, parts ...string) {
 			t.Errorf("want %q in:\n%s", part, r.Stdout)
 		}
 	}
+}
+
+func TestMigrateLeadsFromADryRunToTheFinish(t *testing.T) {
+	oldURL, oldAPI := clitest.StartBroker(t)
+	newURL, newAPI := clitest.StartBroker(t)
+	clitest.Shell{URL: oldURL}.Run(t, "a\nb\nc\n", "publish", "--declare", "orders").Want(t, exit.OK)
+	from := []string{"migrate", "--from", oldURL, "--from-api", oldAPI, "--quiet-time", "200ms"}
+
+	temporary := t.TempDir()
+	t.Setenv("TMPDIR", temporary)
+	wantPrinted(t, clitest.Run(t, "", append(from, "--dry-run")...), "1 queue", "3 messages")
+	if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+		t.Errorf("the dry run left %v (%v), want no files", left, err)
+	}
+
+	start := append(from, "--to", newAPI, "--yes")
+	wantPrinted(t, clitest.Run(t, "", start...), "ready to finish", "3 moved")
+	wantPrinted(t, clitest.Run(t, "", "migrate", "--to", newAPI, "--back"), "(back)", "3 returned", "migrate --back --finish")
+	clitest.Run(t, "", "migrate", "--to", newAPI, "--finish").Want(t, exit.Refused, "--back --finish")
+	wantPrinted(t, clitest.Run(t, "", "migrate", "--to", newAPI, "--forward"), "6 moved")
+	wantPrinted(t, clitest.Run(t, "", append(start, "--finish")...), "done")
+
+	var m httpapi.Migration
+	r := clitest.Run(t, "", append(start, "--json")...).Want(t, exit.OK)
+	if err := json.Unmarshal([]byte(r.Stdout), &m); err != nil || m.Step != httpapi.StepDone {
+		t.Errorf("typed again: got %s (%v), want the finished migration", r.Stdout, err)
+	}
+	clitest.Shell{URL: newURL}.Run(t, "", "get", "orders", "--count", "4").WantMessages(t, "a\nb\nc\n")
 }
