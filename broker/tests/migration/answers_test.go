@@ -168,7 +168,7 @@ func TestARequestThatReturnsHasItsOwnReplyTo(t *testing.T) {
 			t.Errorf("expected the reply_to %q, got %q", queue, got)
 		}
 
-		bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "")
+		bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 204)
 		bt.Eventually(t, "the reply inbox is gone", func() bool { return !bt.HasQueue(t, other, replyPrefix+queue) })
 	})
 }
@@ -183,19 +183,21 @@ func TestInboxesReturnAfterALostConnection(t *testing.T) {
 		inbox := bt.Next(t, requests).ReplyTo
 		awaitShadow(t, other, queue, "a")
 
-		owner := func(name string) (connection string) {
+		consumerOf := func(queue string) (found relayConsumer) {
 			for _, c := range bt.Get[[]relayConsumer](t, other, "consumers") {
-				if c.Queue.Name == name {
-					connection = c.Channel.Connection
+				if c.Queue.Name == queue {
+					found = c
 				}
 			}
-			return connection
+			return found
 		}
-		first := owner(inbox)
-		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first), "")
-		bt.Eventually(t, "a new connection has both inboxes", func() bool {
-			next := owner(inbox)
-			return next != "" && next != first && owner(shadowPrefix+queue) == next
+		first := []relayConsumer{consumerOf(inbox), consumerOf(shadowPrefix + queue)}
+		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first[0].Channel.Connection), "", 204)
+		bt.Eventually(t, "both inboxes have new consumers", func() bool {
+			return !slices.ContainsFunc(first, func(before relayConsumer) bool {
+				tag := consumerOf(before.Queue.Name).Tag
+				return tag == "" || tag == before.Tag
+			})
 		})
 		awaitShadow(t, other, queue, "a")
 		far.Send("", inbox, amqp091.Publishing{Body: []byte("answer")})
@@ -207,6 +209,7 @@ func TestInboxesReturnAfterALostConnection(t *testing.T) {
 
 // relayConsumer holds the fields of /api/consumers that tell which connection consumes an inbox.
 type relayConsumer struct {
+	Tag     string `json:"consumer_tag"`
 	Queue   struct{ Name string }
 	Channel struct {
 		Connection string `json:"connection_name"`
