@@ -70,6 +70,9 @@ func (l *Link) Compare(other *Link) int {
 
 // String returns a human-readable name for the link.
 func (l *Link) String() string {
+	if l.Kind == LinkMigration {
+		return "the migration from " + l.Source.URI
+	}
 	if l.Upstream != "" {
 		return fmt.Sprintf("federated %s '%s' from '%s' in vhost '%s'", l.Kind, l.Name, l.Upstream, l.Vhost)
 	}

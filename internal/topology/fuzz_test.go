@@ -32,6 +32,7 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendWithdrawBroker(AppendAssignLink(b, LinkID{"v", QueueLink, "r", "up"}, 0, "b", true), "b", true)
 	move := Parameter{Vhost: "v", Component: MoveComponent, Name: "m", Value: "1", Owner: "u"}
 	b = AppendUpdateMove(AppendPutOwnedParameter(b, move, LinkLevel), move, "2")
+	b = AppendPutMigrationValue(AppendSwapMigration(b, "f", "", "{}", "u"), "f", "count", "1")
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
 	return AppendPutMembers(AppendRaiseFormatLevel(b, 1), sampleMembers(7))
 }

@@ -152,6 +152,9 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 	if p.Component == topology.MoveComponent {
 		return "moves may not be set using this method"
 	}
+	if p.Component == topology.MigrationComponent {
+		return "a migration may not be set using this method"
+	}
 	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
 		return invalid(problem)
 	}

@@ -30,6 +30,10 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, "a move of messages is not a definition")
 			return ""
 		}
+		if one.Component == topology.MigrationComponent {
+			p.skip(at, "a migration is not a definition")
+			return ""
+		}
 		if problem := links.CheckNotHidden(one); problem != "" {
 			p.skip(at, problem)
 			return ""

@@ -13,6 +13,8 @@ const pageSize = 50;
 
 const kinds: Record<string, string> = { exchange: "federated exchange", queue: "federated queue" };
 
+const destinations: Record<string, string> = { move: "the original queues", migration: "this cluster" };
+
 const isDown = (l: Link): boolean => l.state !== "running" && l.state !== "starting";
 
 const keyOf = (l: Link): string => JSON.stringify([l.vhost, l.kind, l.name, l.upstream]);
@@ -35,7 +37,7 @@ function endText(end: LinkEnd, vhost: string, fallback: string): string {
 const Name = ({ of: l }: { of: Link }) => (
   <span class="name">
     <b>{titleOf(l)}</b>
-    {l.vhost !== "/" && <span class="muted">in {l.vhost}</span>}
+    {l.vhost !== "/" && l.vhost !== "" && <span class="muted">in {l.vhost}</span>}
     <Badge>{kinds[l.kind] ?? l.kind}</Badge>
   </span>
 );
@@ -68,7 +70,8 @@ function Actions({ of: l, remove, done }: { of: Link; remove: (r: Removal) => vo
   const upstream = l.upstream ? `?${new URLSearchParams({ upstream: l.upstream })}` : "";
   return (
     <span class="actions">
-      {(l.owner ? mayRestart && l.kind !== "move" : rights.administrates) && (
+      {l.kind === "migration" && <code>mirrormq migrate</code>}
+      {l.kind !== "migration" && (l.owner ? mayRestart && l.kind !== "move" : rights.administrates) && (
         <Request
           text={verb}
           label={`${verb} ${titleOf(l)}`}
@@ -107,11 +110,11 @@ const columns: Column<Link>[] = [
       <span class="stack">
         <Name of={l} />
         <span>
-          <span class="muted">from</span> {endText(l.source, l.vhost, "its source")}
+          <span class="muted">from</span> {endText(l.source, l.vhost, l.kind === "migration" ? "the old broker" : "its source")}
         </span>
         <span>
           <span class="muted">to</span>{" "}
-          {endText(l.destination, l.vhost, l.kind === "move" ? "the original queues" : "each message's own exchange")}
+          {endText(l.destination, l.vhost, destinations[l.kind] ?? "each message's own exchange")}
         </span>
       </span>
     ),
