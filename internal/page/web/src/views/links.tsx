@@ -110,7 +110,8 @@ const columns: Column<Link>[] = [
       <span class="stack">
         <Name of={l} />
         <span>
-          <span class="muted">from</span> {endText(l.source, l.vhost, l.kind === "migration" ? "the old broker" : "its source")}
+          <span class="muted">from</span>{" "}
+          {endText(l.source, l.vhost, l.kind === "migration" ? "the old broker" : "its source")}
         </span>
         <span>
           <span class="muted">to</span>{" "}
