@@ -10,15 +10,8 @@ import (
 
 // look is the step look. It changes nothing on either side.
 func look(ctx context.Context, s *session) (httpapi.MigrationReport, error) {
-	old, err := oldbroker.New(oldbroker.Config{
-		URIs: s.source.URIs, API: s.source.API, Vhosts: s.source.Vhosts, Definitions: s.source.Definitions, Queues: s.source.Queues,
-	})
-	if err != nil {
-		return httpapi.MigrationReport{}, err
-	}
-	defer old.Close()
 	_, id := s.attempt.Config.Cluster()
-	return old.Look(ctx, oldbroker.LookConfig{
+	return s.old.Look(ctx, oldbroker.LookConfig{
 		ClusterID: id, FreeDisk: freeDisk(ctx, s), Ordered: s.source.Ordered,
 		Preview: func(ctx context.Context, old httpapi.OldBroker, definitions []byte) (oldbroker.Preview, error) {
 			return preview(ctx, s, copier.Export{JSON: definitions, LimitsDeliveries: oldbroker.IsRabbitMQ(old, 4, 0)})

@@ -51,12 +51,6 @@ func (m *Service) Look(ctx context.Context, user string, source httpapi.Migratio
 		return report, err
 	}
 	defer s.old.Close()
-	if m.parts.look == nil {
-		if report.OldBroker, err = s.old.Identify(ctx); err == nil {
-			report.Vhosts, err = s.old.Vhosts(ctx)
-		}
-		return report, atOldBroker(err)
-	}
 	report, err = m.parts.look(ctx, s)
 	return report, atOldBroker(err)
 }
@@ -87,7 +81,11 @@ func (m *Service) Start(ctx context.Context, user string, source httpapi.Migrati
 		return err
 	}
 	if i := slices.IndexFunc(report.Findings, func(f httpapi.Finding) bool { return f.Level == httpapi.FindingBlocker }); i >= 0 {
-		return refused("%s %s", report.Findings[i].Text, report.Findings[i].Advice)
+		f := report.Findings[i]
+		if len(f.Objects) > 0 {
+			f.Text = fmt.Sprintf("%s: %q.", strings.TrimSuffix(f.Text, "."), f.Objects)
+		}
+		return refused("%s %s", f.Text, f.Advice)
 	}
 	r := &record{Source: source, OldBroker: report.OldBroker, Vhosts: report.Vhosts, Started: time.Now().UTC()}
 	r.moveTo(position{Step: httpapi.StepMake})

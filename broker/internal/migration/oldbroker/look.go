@@ -116,7 +116,7 @@ func (c *Client) tryAMQP(ctx context.Context, s *survey) {
 		switch g, err := c.greet(ctx, vhost); {
 		case err == nil:
 			s.greeting = g
-		case strings.Contains(err.Error(), "refused access to vhost"):
+		case strings.Contains(err.Error(), "vhost '"+vhost+"'"): // Both the old broker's refusal and ours quote the vhost.
 			s.refusedVhosts = append(s.refusedVhosts, vhost)
 		default:
 			s.amqpFailure = err

@@ -16,6 +16,10 @@ const (
 	queueColumns = "name,vhost,type,durable,auto_delete,exclusive,arguments,effective_policy_definition,state," +
 		"consumers,messages_ready,messages_unacknowledged,message_bytes,ready,unacked,total_bytes"
 	exchangeColumns = "name,vhost,type,durable,auto_delete,internal,arguments,messages_delayed"
+
+	// delayPrefix begins the name of the queue in which LavinMQ keeps an exchange's delayed messages. One
+	// separator and the exchange's name follow.
+	delayPrefix = "amq.delayed"
 )
 
 // Queue is a queue of the old broker.
@@ -36,10 +40,9 @@ type Queue struct {
 	Consumers             int
 }
 
-// IsBridged reports whether a migration brings the queue's messages. A queue whose name begins with
-// "amq." can't be declared on the other side.
+// IsBridged reports whether a migration brings the queue's messages.
 func (q *Queue) IsBridged() bool {
-	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, "amq.")
+	return !q.Exclusive && !q.AutoDelete && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, delayPrefix)
 }
 
 // Setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.
@@ -122,7 +125,8 @@ type Exchange struct {
 	Type                          string
 	Durable, AutoDelete, Internal bool
 	Arguments                     map[string]any
-	// Delayed is the number of messages that wait inside an exchange of type x-delayed-message.
+	// Delays is set if the exchange holds messages back. Delayed is the number of those messages.
+	Delays  bool
 	Delayed uint64
 }
 
@@ -134,11 +138,37 @@ func (c *Client) Exchanges(ctx context.Context) (exchanges []Exchange, err error
 	}
 	for _, x := range objects {
 		exchanges = append(exchanges, Exchange{
-			QueueName: nameOf(x), Type: x.Get("type").Str, Arguments: tableOf(x.Get("arguments")), Delayed: x.Get("messages_delayed").Uint(),
+			QueueName: nameOf(x), Type: x.Get("type").Str, Arguments: tableOf(x.Get("arguments")),
+			Delays: delays(x), Delayed: x.Get("messages_delayed").Uint(),
 			Durable: x.Get("durable").Type != gjson.False, AutoDelete: x.Get("auto_delete").Bool(), Internal: x.Get("internal").Bool(),
 		})
 	}
+	if err == nil && slices.ContainsFunc(objects, func(x gjson.Result) bool { return !x.Get("messages_delayed").Exists() && delays(x) }) {
+		err = c.countDelayed(ctx, exchanges)
+	}
 	return exchanges, err
+}
+
+func delays(exchange gjson.Result) bool {
+	return exchange.Get("type").Str == "x-delayed-message" || exchange.Get("arguments.x-delayed-exchange").Bool()
+}
+
+// countDelayed adds the messages in LavinMQ's delay queues to their exchanges.
+func (c *Client) countDelayed(ctx context.Context, exchanges []Exchange) error {
+	if !c.HasAPI() {
+		return nil
+	}
+	queues, err := c.Queues(ctx)
+	waiting := make(map[httpapi.QueueName]uint64)
+	for _, q := range queues {
+		if rest, ok := strings.CutPrefix(q.Name, delayPrefix); ok && rest != "" {
+			waiting[httpapi.QueueName{Vhost: q.Vhost, Name: rest[1:]}] += q.Ready
+		}
+	}
+	for i := range exchanges {
+		exchanges[i].Delayed += waiting[exchanges[i].QueueName]
+	}
+	return err
 }
 
 // Bindings returns the bindings of the selected vhosts, including those of exclusive queues. It omits

@@ -96,7 +96,7 @@ func (c *Client) rebuildObjects(ctx context.Context) (sections, error) {
 		}
 	}
 	for _, q := range queues {
-		if known["queue"][q.QueueName] = !q.Exclusive; q.Exclusive {
+		if known["queue"][q.QueueName] = !q.Exclusive && !strings.HasPrefix(q.Name, delayPrefix); !known["queue"][q.QueueName] {
 			continue
 		}
 		if q.Type != "classic" { // The type may come from the vhost's default.

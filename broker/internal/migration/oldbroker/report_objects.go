@@ -50,22 +50,17 @@ func (s *survey) checkDefinitions(f *findings) {
 
 // checkExchanges reports the state that plugins keep outside of queues. AMQP can't read that state.
 func (s *survey) checkExchanges(f *findings) {
-	ready := make(map[httpapi.QueueName]uint64)
 	var cached []string
 	for _, q := range s.queues {
-		if ready[q.QueueName] = q.Ready; q.Arguments["x-message-deduplication"] == true {
+		if q.Arguments["x-message-deduplication"] == true {
 			cached = append(cached, "queue "+s.label(q.QueueName))
 		}
 	}
 	var delayed, sharded []string
 	for _, x := range s.exchanges {
 		switch {
-		case x.Type == "x-delayed-message" || x.Arguments["x-delayed-exchange"] == true:
-			waiting := x.Delayed
-			for _, prefix := range []string{"amq.delayed.", "amq.delayed-"} { // LavinMQ keeps the messages in a queue.
-				waiting += ready[httpapi.QueueName{Vhost: x.Vhost, Name: prefix + x.Name}]
-			}
-			delayed = append(delayed, s.counted(x.QueueName, waiting, "waiting messages"))
+		case x.Delays:
+			delayed = append(delayed, s.counted(x.QueueName, x.Delayed, "waiting messages"))
 		case x.Type == "x-message-deduplication" || x.Type == "x-recent-history":
 			cached = append(cached, "exchange "+s.label(x.QueueName))
 		case x.Type == "x-modulus-hash":
@@ -73,7 +68,7 @@ func (s *survey) checkExchanges(f *findings) {
 		}
 	}
 	f.about(delayed, leftOut, "delayed-messages", "Delayed messages wait inside these exchanges. Such a message comes only once it has reached a queue.",
-		"Finish only after messages_delayed is 0 for each exchange. For new delays, use a queue with a TTL and a dead-letter exchange.")
+		"Finish only once no message waits there. For new delays, use a queue with a TTL and a dead-letter exchange.")
 	f.about(cached, leftOut, "caches", "These objects keep a cache for deduplication, or a recent history. MirrorMQ has neither plugin.",
 		"Make consumers tolerate duplicates, or publish with the headers x-producer and x-producer-sequence.")
 	f.about(sharded, leftOut, "shards", "MirrorMQ doesn't shard exchanges. The shards come as ordinary queues.",
@@ -116,7 +111,7 @@ func (s *survey) checkQueueNames(f *findings) {
 		}
 	}
 	f.about(reserved, warning, "generated-names", "The old broker has chosen the names of these queues. No client can declare such a name in another broker.",
-		"Empty them at the old broker, and let their clients choose names.")
+		"Empty them at the old broker, or the drain won't end. Let their clients choose names.")
 }
 
 // checkConsumers reports the consumers that hold messages back, or that expect to be alone.

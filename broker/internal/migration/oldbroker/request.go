@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -170,13 +171,13 @@ func reasonOf(status int, answer []byte, password string) string {
 func explainNetwork(err error) string {
 	var network *net.OpError
 	var lookup *net.DNSError
-	var untrusted *tls.CertificateVerificationError
+	var untrusted x509.UnknownAuthorityError
 	var notTLS tls.RecordHeaderError
 	switch {
 	case errors.As(err, &lookup):
 		return "looking up the host: " + lookup.Err
 	case errors.As(err, &untrusted):
-		return untrusted.Err.Error() + ": name the certificate authority with cacertfile in the AMQP URI"
+		return untrusted.Error() + ": name the certificate authority with cacertfile in the AMQP URI"
 	case errors.As(err, &notTLS):
 		return "the server does not speak TLS: check the port, and http:// or https://"
 	case errors.As(err, &network):

@@ -1,0 +1,103 @@
+package migration
+
+import (
+	"crypto/tls"
+	"io"
+	"log"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+)
+
+// sidesToLookAt returns two brokers. The old one has the queue "orders" with three messages.
+func sidesToLookAt(t *testing.T) *sides {
+	s := startSides(t)
+	client := bt.NewClient(t, s.old)
+	client.Declare("orders", nil)
+	client.PublishAll("", "orders", make([]amqp091.Publishing, 3)...)
+	return s
+}
+
+// expectReport looks at the old broker, and checks the number of messages and the findings above a note.
+func (s *sides) expectReport(messages uint64, topics ...string) httpapi.MigrationReport {
+	s.t.Helper()
+	report := bt.Decode[httpapi.MigrationReport](s.t, bt.Request(s.t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200))
+	var got []string
+	for _, f := range report.Findings {
+		if f.Level != httpapi.FindingNote {
+			got = append(got, f.Topic)
+		}
+	}
+	if report.Comes.Messages != messages || !slices.Equal(got, topics) {
+		s.t.Errorf("the report is %+v, want %d messages and the findings %v", report, messages, topics)
+	}
+	return report
+}
+
+func (s *sides) expectLookToFail(want string) {
+	s.t.Helper()
+	if text := bt.Request(s.t, s.here, bt.Guest, "POST", "migration/look", s.body(), 400); !strings.Contains(text, want) {
+		s.t.Errorf("the error is %s, want one with %q", text, want)
+	}
+}
+
+func TestLookReportsAndChangesNothing(t *testing.T) {
+	s := sidesToLookAt(t)
+	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/ha", `{"pattern":".*","definition":{"ha-mode":"all"}}`, 201)
+	if report := s.expectReport(3, "policy-definitions"); report.Comes.Queues != 1 || report.Connections != 1 {
+		t.Errorf("the report is %+v, want one queue and one connection", report)
+	}
+	if bt.HasQueue(t, s.here, "orders") {
+		t.Error("the look has created a queue")
+	}
+	bt.Request(t, s.here, bt.Guest, "GET", "migration", "", 404)
+}
+
+func TestLookWorksWithLessAccess(t *testing.T) {
+	s := sidesToLookAt(t)
+	full := s.source
+	s.source = httpapi.MigrationSource{URIs: full.URIs, Queues: []string{"orders", "typo"}}
+	s.expectReport(3, "unknown-queues", "no-api", "definitions")
+	if text := bt.Request(t, s.here, bt.Guest, "PUT", "migration", s.body(), 409); !strings.Contains(text, "typo") {
+		t.Errorf("the refusal is %s, want one that names the queue", text)
+	}
+
+	bt.AddUser(t, s.old, ".*", ".*", ".*", "monitoring")
+	s.source = httpapi.MigrationSource{API: strings.Replace(full.API, "guest:guest", "u:u", 1)}
+	s.expectReport(0, "messages", "lists")
+
+	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/closed", "", 201)
+	s.source.URIs = []string{strings.Replace(full.URIs[0], "guest:guest", "u:u", 1)}
+	s.expectReport(3, "vhost-access", "vhosts", "lists", "lock-out")
+}
+
+func TestLookRefusesTheWrongBroker(t *testing.T) {
+	s := startSides(t)
+	s.source.Vhosts = []string{"typo"}
+	s.expectLookToFail("no vhost")
+	s.source = sourceOf(s.here)
+	s.expectLookToFail("the old broker is this cluster")
+}
+
+func TestLookTrustsTheAuthorityOfTheURI(t *testing.T) {
+	s := sidesToLookAt(t)
+	authority := testcert.NewAuthority(t)
+	proxy := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.old.HTTPAddr().String()}))
+	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{authority.Issue("old").TLS}}
+	proxy.Config.ErrorLog = log.New(io.Discard, "", 0)
+	proxy.StartTLS()
+	defer proxy.Close()
+	s.source.API = proxy.URL
+	s.expectLookToFail("cacertfile")
+	s.source.URIs[0] += "?cacertfile=" + url.QueryEscape(authority.CAFile)
+	s.expectReport(3)
+}
