@@ -49,7 +49,7 @@ var below = map[string][]string{
 	"broker/internal/metrics":             {},
 	"broker/internal/links":               {},
 	"broker/internal/migration/bridge":    {"links"},
-	"broker/internal/migration":           {"links", "migration/answers", "migration/copier", "migration/oldbroker"},
+	"broker/internal/migration":           {"links", "migration/answers", "migration/bridge", "migration/copier", "migration/oldbroker"},
 	"broker/internal/admin":               {"backups", "definitions", "links", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
 
@@ -79,6 +79,7 @@ var values = []string{
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
+	"copier.Export", "copier.Result", "links.Attempt", "links.End", "links.Outgoing", "links.Pump", "links.Spec",
 	"links.NewMove", "listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions", "queueargs.Restored",
 	"oldbroker.Connection", "oldbroker.Consumer", "oldbroker.Exchange", "oldbroker.Preview", "oldbroker.Queue",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",

@@ -12,7 +12,7 @@ import (
 // lastStoreTimeout is how long bridges that have ended may take to store their counts.
 const lastStoreTimeout = time.Second
 
-// bridges connects package bridge to a session. It implements vhostBridges.
+// bridges connects package bridge to a session.
 type bridges struct {
 	*bridge.Bridges
 	session *session
@@ -49,6 +49,7 @@ func (m mode) ofBridges() bridge.Mode {
 	return bridge.Forward
 }
 
+// run follows the session's mode until ctx ends.
 func (b *bridges) run(ctx context.Context) error {
 	following, stop := context.WithCancel(ctx)
 	followed := make(chan struct{})
@@ -108,6 +109,7 @@ func (b *bridges) updateCounts(queue string) {
 	})
 }
 
+// figures returns the live figures of the queues. They are not complete while a side has no connection.
 func (b *bridges) figures() (queues []httpapi.MigrationQueue, complete bool) {
 	m, _ := b.session.mode()
 	statuses, problem := b.Status()

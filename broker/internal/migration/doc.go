@@ -4,8 +4,8 @@
 // # Where does a migration run?
 //
 // A cluster has at most one migration. It is one link, so package links gives it a broker, retries it,
-// and moves it when that broker fails. Each attempt of the link makes a session (session.go), which
-// starts the parts of the migration (parts.go) and joins them.
+// and moves it when that broker fails. Each attempt of the link makes a session (session.go) and a
+// driver, which starts the workers (workers.go) and joins them.
 //
 // # Which steps does it take?
 //

@@ -20,7 +20,6 @@ var errNoRights = errors.New("the migration's owner is no administrator any more
 // keeps nothing that a later attempt needs.
 type driver struct {
 	*session
-	parts    parts
 	metadata links.Metadata
 	fence    topology.MigrationFence
 
@@ -46,7 +45,7 @@ func (d *driver) run(ctx context.Context) error {
 		case r.Step == httpapi.StepCancel:
 			err = d.cancel(ctx)
 		case r.Step == httpapi.StepMake:
-			err = d.makeDefinitions(ctx)
+			err = d.make(ctx)
 		case r.Phase == phaseCleanUp:
 			err = d.cleanUp(ctx, r)
 		case r.Phase == phaseClose:
@@ -107,8 +106,8 @@ func (d *driver) setWorkers(w *workers) {
 	d.live.workers = w
 }
 
-func (d *driver) makeDefinitions(ctx context.Context) error {
-	made, leftOut, err := d.parts.makeDefinitions(ctx, d.session)
+func (d *driver) make(ctx context.Context) error {
+	made, leftOut, err := makeDefinitions(ctx, d.session)
 	if err != nil {
 		return fmt.Errorf("copying the definitions: %w", err)
 	}
@@ -126,7 +125,7 @@ func (d *driver) makeDefinitions(ctx context.Context) error {
 func (d *driver) bridge(ctx context.Context, r *record) error {
 	d.show("", "")
 	d.setMode(r.mode())
-	w := startWorkers(ctx, d.session, d.parts)
+	w := startWorkers(ctx, d.session)
 	d.setWorkers(w)
 	defer d.setWorkers(nil)
 	defer func() { _ = w.stop(ctx) }() // If the write fails, the stored bound of extra copies still holds.

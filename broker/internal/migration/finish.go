@@ -54,7 +54,7 @@ func (d *driver) cleanUp(ctx context.Context, r *record) error {
 	var leftOut []string
 	if !r.Back {
 		var err error
-		if leftOut, err = d.parts.makeHeldBack(ctx, d.session); err != nil && !r.Forced {
+		if leftOut, err = makeHeldBack(ctx, d.session); err != nil && !r.Forced {
 			return fmt.Errorf("making the shovels and federation links: %w", err)
 		} else if err != nil {
 			remarks = append(remarks, "the shovels and federation links were not made: "+err.Error())
@@ -77,7 +77,7 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 	}
 	for _, vhost := range d.vhosts {
 		limited, cancel := context.WithTimeout(ctx, removeTimeout)
-		if err := d.guard(func() error { return d.parts.removeHelpers(limited, d.session, vhost) }); err != nil {
+		if err := d.guard(func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
 			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", helperPrefix, vhost, err))
 		}
 		cancel()

@@ -51,7 +51,7 @@ func (m *Service) Look(ctx context.Context, user string, source httpapi.Migratio
 		return report, err
 	}
 	defer s.old.Close()
-	report, err = m.parts.look(ctx, s)
+	report, err = look(ctx, s)
 	return report, atOldBroker(err)
 }
 

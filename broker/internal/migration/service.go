@@ -37,13 +37,12 @@ type Config struct {
 // Service answers the requests about the migration, and defines its link. It has no goroutine.
 type Service struct {
 	config Config
-	parts  parts
 	// latest is the driver of this broker's latest attempt, or nil.
 	latest atomic.Pointer[driver]
 }
 
 // New returns a Service. It does no I/O.
-func New(config Config) *Service { return &Service{config: config, parts: allParts()} }
+func New(config Config) *Service { return &Service{config: config} }
 
 // Plan returns the link of the migration, if the cluster has one. See links.Plan.
 func (m *Service) Plan(s *topology.State) []links.Spec {
@@ -76,7 +75,7 @@ func (m *Service) run(ctx context.Context, a *links.Attempt) error {
 	}
 	defer s.old.Close()
 	s.counts = loadCounts(a.Config.Metadata, r.fence)
-	d := &driver{session: s, parts: m.parts, metadata: a.Config.Metadata, fence: r.fence}
+	d := &driver{session: s, metadata: a.Config.Metadata, fence: r.fence}
 	if before := m.latest.Load(); before != nil && before.fence == d.fence {
 		before.live.Lock()
 		d.live.problem = before.live.problem // A step that keeps failing shows its problem while it tries again.

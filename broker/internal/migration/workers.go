@@ -20,7 +20,7 @@ const storeTimeout = 3 * time.Second
 // workers holds the goroutines that run from the step bridge to the last drain.
 type workers struct {
 	session *session
-	bridges []vhostBridges
+	bridges []*bridges
 	// surveyed holds the latest survey, or nil.
 	surveyed atomic.Pointer[survey]
 	cancel   context.CancelFunc
@@ -28,20 +28,20 @@ type workers struct {
 }
 
 // startWorkers starts the parts of a migration. The caller must call stop.
-func startWorkers(ctx context.Context, s *session, p parts) *workers {
+func startWorkers(ctx context.Context, s *session) *workers {
 	w := &workers{session: s}
 	ctx, w.cancel = context.WithCancel(ctx)
-	w.keep(ctx, "the copying of definitions", func() error { return p.syncDefinitions(ctx, s) })
+	w.keep(ctx, "the copying of definitions", func() error { return syncDefinitions(ctx, s) })
 	w.keep(ctx, "the list of clients", func() error { return w.keepSurveying(ctx) })
 	if len(s.source.URIs) == 0 {
 		return w
 	}
 	w.keep(ctx, "the storing of counts", func() error { return w.keepStoring(ctx) })
 	for _, vhost := range s.vhosts {
-		bridges := p.newBridges(s, vhost)
+		bridges := newBridges(s, vhost)
 		w.bridges = append(w.bridges, bridges)
 		w.keep(ctx, fmt.Sprintf("the bridges of vhost '%s'", vhost), func() error { return bridges.run(ctx) })
-		w.keep(ctx, fmt.Sprintf("the subscriptions of vhost '%s'", vhost), func() error { return p.runAnswers(ctx, s, vhost) })
+		w.keep(ctx, fmt.Sprintf("the subscriptions of vhost '%s'", vhost), func() error { return runAnswers(ctx, s, vhost) })
 	}
 	return w
 }

@@ -24,7 +24,7 @@ type inbox struct {
 	target string        // the client's queue on the other side
 	ended  chan struct{} // closed after the consumer's last message
 
-	// Only jobs use these fields. Their keys are those of shadow.bindings.
+	// Only jobs use these fields. They have the same keys as shadow.bindings.
 	bindings map[string]binding
 	// tried holds when the relay last sent a bind. It repeats each bind now and then, because a broker drops
 	// a binding without notice when a client deletes its exchange.
