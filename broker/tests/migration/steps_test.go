@@ -169,3 +169,41 @@ func TestAnotherBrokerContinuesAMigration(t *testing.T) {
 	s.awaitStep(httpapi.StepReady)
 	expectOrders(t, s.here, 10)
 }
+
+func TestAnAdministratorTakesOverAndOnlyTheSelectedVhostIsLocked(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/stays", "", 201)
+	bt.Must(t, fillOrders(t, s.old, 3).Close())
+	s.source.Vhosts = []string{"/"}
+	bt.Request(t, s.here, bt.Guest, "PUT", "users/ann", `{"password":"a","tags":"administrator"}`, 201)
+	bt.Request(t, s.here, "ann:a", "PUT", "migration", s.body(), 200)
+	s.awaitStep(httpapi.StepReady)
+	bt.Request(t, s.here, bt.Guest, "DELETE", "users/ann", "", 204)
+	s.await("a missing owner", func(m httpapi.Migration) bool { return m.Owner == "" && m.Problem != "" })
+	s.request("finish")
+	s.awaitStep(httpapi.StepDone)
+	expectOrders(t, s.here, 3)
+	for vhost, isOpen := range map[string]bool{"%2f": false, "stays": true} {
+		c, err := amqp091.Dial("amqp://guest:guest@" + s.old.AMQPAddr().String() + "/" + vhost)
+		if err == nil {
+			c.Close()
+		}
+		if (err == nil) != isOpen {
+			t.Errorf("connecting to vhost %s gave %v, want it open: %v", vhost, err, isOpen)
+		}
+	}
+}
+
+func TestAMigrationOfDefinitionsAloneLeavesTheOldBrokerOpen(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	bt.Must(t, fillOrders(t, s.old, 3).Close())
+	s.source.URIs = nil
+	s.start()
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish")
+	s.awaitStep(httpapi.StepDone)
+	expectOrders(t, s.here, 0)
+	expectOrders(t, s.old, 3)
+}
