@@ -126,6 +126,11 @@ type transfer struct {
 	acks       []ack // not yet sent
 	settled    int   // the number of messages that t.acks covers
 
+	// These fields serve Pump.CancelDelay.
+	unacked  int // messages that were read from t.incoming, and whose acks are not sent
+	lastAck  time.Time
+	cancelAt <-chan time.Time // not nil while the acks are withheld
+
 	// window limits the length of t.flight. It starts at 1, and grows with each confirm. The slow start
 	// helps if one message makes the destination close the channel: the next attempts then don't pass
 	// the preceding messages again and again.
@@ -157,6 +162,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	if t.incoming, err = t.from.consume(t.credit); err != nil {
 		return atSource(err)
 	}
+	t.lastAck = time.Now() // A new consumer causes deliveries, as an ack does.
 	t.attempt.Running(t.from.exactlyOnce())
 	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 {
 		if err = t.step(ctx); err == nil {
@@ -200,7 +206,10 @@ func (t *transfer) step(ctx context.Context) error {
 	if room <= 0 {
 		incoming = nil
 	}
-	if t.cancelling {
+	if t.cancelAt != nil && t.unacked >= t.credit {
+		t.cancel()
+	}
+	if t.cancelling || t.cancelAt != nil {
 		until = nil
 	}
 	var answered <-chan struct{}
@@ -218,8 +227,15 @@ func (t *transfer) step(ctx context.Context) error {
 		for i := 1; i < len(batch); i++ {
 			batch[i] = <-incoming
 		}
+		t.unacked += len(batch)
 		return t.publish(batch)
 	case <-until:
+		if delay := t.CancelDelay - time.Since(t.lastAck); delay > 0 {
+			t.cancelAt = time.After(delay)
+		} else {
+			t.cancel()
+		}
+	case <-t.cancelAt:
 		t.cancel()
 	case <-t.aside.retry:
 		t.retryRoutes()
@@ -325,7 +341,7 @@ func (t *transfer) settle(m *message, isOldest bool) {
 // sendAcks sends the prepared acks. Each ack lets the source deliver one more message. If that would
 // exceed the limit, the acks wait until the consumer is cancelled; a new consumer takes the rest.
 func (t *transfer) sendAcks() error {
-	if t.settled == 0 {
+	if t.settled == 0 || t.cancelAt != nil && t.incoming != nil {
 		return nil
 	}
 	if t.Limit > 0 && t.incoming != nil && t.Acked+t.settled+t.credit > t.Limit {
@@ -336,6 +352,7 @@ func (t *transfer) sendAcks() error {
 		return atSource(err)
 	}
 	t.Acked += t.settled
+	t.unacked, t.lastAck = t.unacked-t.settled, time.Now()
 	t.acks, t.settled = t.acks[:0], 0
 	return nil
 }

@@ -83,7 +83,9 @@ func (w *worker) run(ctx, working context.Context, s *session, old *links.End) (
 	}
 	defer here.Close()
 	pump := w.newPump(ctx, s.config, old, here)
-	if w.direction == toOld {
+	if w.direction == toHere {
+		pump.CancelDelay = s.config.Poll
+	} else {
 		pump.From, pump.To = here, old
 		if err := openEntrance(s.old.end, w.queue.name); err != nil {
 			return err
