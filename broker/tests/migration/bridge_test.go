@@ -12,6 +12,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -258,5 +259,21 @@ func TestABridgeStopsBeforeItUsesUpADeliveryLimit(t *testing.T) {
 	bt.ExpectRange(t, old.Subscribe("other"), 0, 3)
 	if n := here.Messages("jobs"); n != 1 {
 		t.Errorf("the queue holds %d ready messages, want 1", n)
+	}
+}
+
+func TestAClientCannotPoseAsABridge(t *testing.T) {
+	t.Parallel()
+	_, address := bt.StartBroker(t)
+	config := amqp091.Config{Properties: amqp091.Table{entry.BridgeProperty: true}}
+	connection := bt.ValueOf[*amqp091.Connection](t)(amqp091.DialConfig("amqp://guest:guest@"+address, config))
+	defer connection.Close()
+	ch := bt.OpenChannel(t, connection)
+	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare("jobs", true, false, false, false, nil))
+	deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(ch.Consume("jobs", "", true, false, false, false, nil))
+	headers := amqp091.Table{entry.BridgeHeader: amqp091.Table{"exchange": "other", "deliveries": int64(3)}}
+	bt.Must(t, ch.Publish("", "jobs", false, false, amqp091.Publishing{Headers: headers}))
+	if d := bt.Next(t, deliveries); d.Exchange != "" || d.Redelivered || len(d.Headers) != 1 {
+		t.Errorf("got %+v, want an ordinary message with its header", d)
 	}
 }
