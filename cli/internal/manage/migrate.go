@@ -163,7 +163,9 @@ func changeMigration(c *cli.Context, m *httpapi.Migration) error {
 		} else if flag == "finish" && c.Bool("force") {
 			path += "?force=true"
 		}
-		err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Do(ctx, method, path, nil, &httpapi.Migration{}) })
+		err := api.With(c, func(ctx context.Context, a *api.Client) error {
+			return a.Do(ctx, method, path, nil, &httpapi.Migration{})
+		})
 		if err != nil {
 			f := exit.Classify(err)
 			if flag == "finish" && f.Code == exit.Refused && f.Hint == "" && m.Step != httpapi.StepMake {
@@ -182,8 +184,8 @@ func changeQuestion(c *cli.Context, m *httpapi.Migration) string {
 		return ""
 	case c.Bool("cancel"):
 		return "Messages stay where they are, even on a side without consumers.\nCancel the migration? [y/N] "
-	case c.Bool("finish") && !c.Bool("back"):
-		return "This locks all clients out of " + ui.VisibleCell(oldAddress(m.OldBroker)) + ", and ends the way back.\nFinish the migration? [y/N] "
+	case c.Bool("finish") && !c.Bool("back") && m.OldBroker.URI != "":
+		return "This locks the migrated users or vhosts at " + ui.VisibleCell(oldAddress(m.OldBroker)) + ".\nThere is no way back afterwards.\nFinish the migration? [y/N] "
 	}
 	return ""
 }
