@@ -34,12 +34,8 @@ func (c Connection) String() string {
 // Connections returns the clients of the selected vhosts, without the migration's own connections. It
 // returns ErrUnavailable if the user can't see the connections of other users.
 func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
-	me, err := c.whoami(ctx)
-	if err != nil {
+	if err := c.checkSeesAllClients(ctx); err != nil {
 		return nil, err
-	}
-	if !me.seesAllClients() {
-		return nil, fmt.Errorf("the connections of other users are %w to %q, because that user lacks the tag monitoring", ErrUnavailable, me.name)
 	}
 	// The list is read in one piece. With pages, a client could slip through while others leave.
 	objects, err := c.list(ctx, "connections", connectionColumns)
@@ -60,6 +56,16 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 	return clients, err
 }
 
+// checkSeesAllClients returns ErrUnavailable if the old broker would silently list only the user's own
+// connections and consumers.
+func (c *Client) checkSeesAllClients(ctx context.Context) error {
+	me, err := c.whoami(ctx)
+	if err == nil && !me.seesAllClients() {
+		return fmt.Errorf("the clients of other users are %w to %q, because that user lacks the tag monitoring", ErrUnavailable, me.name)
+	}
+	return err
+}
+
 // Consumer is a consumer at the old broker.
 type Consumer struct {
 	Queue     httpapi.QueueName
@@ -71,6 +77,9 @@ type Consumer struct {
 
 // Consumers returns the consumers of the selected vhosts, including those of the migration.
 func (c *Client) Consumers(ctx context.Context) ([]Consumer, error) {
+	if err := c.checkSeesAllClients(ctx); err != nil {
+		return nil, err
+	}
 	objects, err := c.inVhosts(ctx, c.list, "consumers", "")
 	var consumers []Consumer
 	for _, object := range objects {

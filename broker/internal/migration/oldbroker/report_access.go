@@ -56,7 +56,7 @@ func (s *survey) checkUnread(f *findings) {
 	if s.me.isAdministrator() {
 		advice = "Check these lists yourself, and create the missing objects in this cluster."
 	}
-	f.about(s.unreadLists, unread, "lists", fmt.Sprintf("The old broker doesn't show these lists to the user '%s'. Their objects don't come.", s.me.name), advice)
+	f.about(s.unreadLists, unread, "lists", fmt.Sprintf("The old broker doesn't show these lists to the user '%s'. The report and the migration omit their objects.", s.me.name), advice)
 	if !s.knowsClients {
 		f.add(unread, "connections", "The old broker doesn't show all connections to this user. So the migration can't tell when the last client has left.",
 			"Use a user with the tag monitoring or administrator. Or use --drain once all clients have moved.")

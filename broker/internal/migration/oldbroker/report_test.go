@@ -106,7 +106,7 @@ func TestReportOnASharedPlanOfCloudAMQP(t *testing.T) {
 			{"vhost":"me","source":"x","destination":"own","destination_type":"queue"}]`,
 	})
 	s.old.Service = cloudAMQP
-	expectFindings(t, s.report(), "unread lists: users, permissions, topic permissions, global parameters", "unread connections",
+	expectFindings(t, s.report(), "unread lists: users, permissions, topic permissions, global parameters, consumers", "unread connections",
 		"warning lock-out", "note temporary-queues: own", "note service")
 	const path = "[queues.#.arguments.x-queue-type,exchanges.#.name,bindings.#.source,policies.#.name,parameters.#.name,parameters.0.value.apply-to]"
 	const want = `[["quorum"],["x"],["amq.topic"],["p"],["cap","limits"],"queues"]`
