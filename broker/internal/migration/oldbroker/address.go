@@ -76,7 +76,7 @@ func (c *Client) findAPIs() ([]apiAddress, error) {
 		if err != nil {
 			return nil, fmt.Errorf("the URL of the old broker's management API is invalid: %w", err)
 		}
-		if c.HasAMQP() && (address.user == "" || address.user == c.User() && address.password == "") {
+		if c.HasAMQP() && (address.user == "" || address.user == c.amqpUser() && address.password == "") {
 			address.user, address.password = c.remotes[0].Login()
 		}
 		if address.user == "" {

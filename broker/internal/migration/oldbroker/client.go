@@ -110,8 +110,8 @@ func (c *Client) HasAPI() bool { return len(c.apis) > 0 }
 // HasAMQP reports whether the client has an AMQP URI.
 func (c *Client) HasAMQP() bool { return len(c.remotes) > 0 }
 
-// User returns the name under which the migration logs in over AMQP, or "" without an AMQP URI.
-func (c *Client) User() string {
+// amqpUser returns the name under which the migration logs in over AMQP, or "" without an AMQP URI.
+func (c *Client) amqpUser() string {
 	if !c.HasAMQP() {
 		return ""
 	}

@@ -75,8 +75,8 @@ type Consumer struct {
 	Connection string
 }
 
-// Consumers returns the consumers of the selected vhosts, including those of the migration.
-func (c *Client) Consumers(ctx context.Context) ([]Consumer, error) {
+// consumers returns the consumers of the selected vhosts, including those of the migration.
+func (c *Client) consumers(ctx context.Context) ([]Consumer, error) {
 	if err := c.checkSeesAllClients(ctx); err != nil {
 		return nil, err
 	}

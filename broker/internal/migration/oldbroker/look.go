@@ -63,7 +63,7 @@ type survey struct {
 // except that a passive declare restarts the timer of x-expires. Something that the user may not read is
 // a finding, and not an error.
 func (c *Client) Look(ctx context.Context, config LookConfig) (httpapi.MigrationReport, error) {
-	s := &survey{LookConfig: config, config: c.config, user: c.User()}
+	s := &survey{LookConfig: config, config: c.config, user: c.amqpUser()}
 	if err := c.survey(ctx, s); err != nil {
 		return httpapi.MigrationReport{}, err
 	}
@@ -176,7 +176,7 @@ func (c *Client) surveyObjects(ctx context.Context, s *survey) (err error) {
 		return err
 	}
 	if c.HasAPI() {
-		if s.consumers, err = c.Consumers(ctx); isFailure(err) {
+		if s.consumers, err = c.consumers(ctx); isFailure(err) {
 			return err
 		} else if err != nil {
 			s.unreadLists = append(s.unreadLists, "consumers")
