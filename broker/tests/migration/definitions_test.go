@@ -61,7 +61,7 @@ func awaitDefinition(t *testing.T, b *broker.Broker, path string, want int) {
 
 const exportOfRabbitMQ4 = `{
 "vhosts":[{"name":"/","metadata":{"default_queue_type":"quorum"}}],
-"users":[{"name":"guest","password":"other","tags":[]},{"name":"app","password":"secret","tags":["management"]},{"name":"monitoring-AWS-OWNED-DO-NOT-DELETE","password":"p"}],
+"users":[{"name":"guest","password":"other","tags":[]},{"name":"app","password":"secret","tags":["management"],"limits":{"max-connections":5}},{"name":"monitoring-AWS-OWNED-DO-NOT-DELETE","password":"p"}],
 "permissions":[{"user":"guest","vhost":"/","configure":"^$","write":"^$","read":"^$"},{"user":"app","vhost":"/","configure":".*","write":".*","read":".*"},
   {"user":"monitoring-AWS-OWNED-DO-NOT-DELETE","vhost":"/","configure":"","write":"","read":""}],
 "global_parameters":[{"name":"cluster_name","value":"rabbit@old"},{"name":"team","value":"shop"}],
@@ -105,7 +105,7 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	expectDefinitions(t, s.here, map[string]string{
 		"permissions/%2f/guest": `"read":".*"`, "global-parameters/team": "shop", "queues/%2f/listener": "", "parameters/shovel/%2f/carry": "",
 		"queues/%2f/plain": `"type":"classic"`, "queues/%2f/lavin": `"x-max-length":9`, "bindings/%2f/e/shop/q/jobs/job": "job",
-		"policies/%2f/federate": `"definition":{"alternate-exchange":"amq.fanout"}`,
+		"policies/%2f/federate": `"definition":{"alternate-exchange":"amq.fanout"}`, "user-limits/app": `"max-connections":5`,
 	})
 	if got := bt.Request(t, s.here, bt.Guest, "GET", "global-parameters/cluster_name", "", 200); strings.Contains(got, "rabbit@old") {
 		t.Errorf("the cluster's name is %s, want its own name", got)
