@@ -43,13 +43,11 @@ func (d *driver) run(ctx context.Context) error {
 			return nil
 		case err != nil:
 		case r.Step == httpapi.StepCancel:
-			err = d.cancel(ctx)
+			err = d.cancel(ctx, r)
 		case r.Step == httpapi.StepMake:
 			err = d.make(ctx)
 		case r.Phase == phaseCleanUp:
 			err = d.cleanUp(ctx, r)
-		case r.Phase == phaseClose:
-			err = d.close(ctx, r)
 		default:
 			err = d.bridge(ctx, r)
 		}
@@ -79,6 +77,14 @@ func (d *driver) change(ctx context.Context, from position, change func(*record)
 		if r.position == from {
 			change(r)
 		}
+		return nil
+	})
+}
+
+// remark adds texts to the status for the rest of the migration.
+func (d *driver) remark(ctx context.Context, texts ...string) error {
+	return changeRecord(ctx, d.metadata, d.fence, "", func(r *record) error {
+		r.addRemarks(texts...)
 		return nil
 	})
 }
@@ -123,38 +129,49 @@ func (d *driver) make(ctx context.Context) error {
 
 // bridge runs the workers from the step bridge to the end of the last drain.
 func (d *driver) bridge(ctx context.Context, r *record) error {
+	if r.isLockingOut() {
+		if err := d.prepareLockOut(ctx); err != nil {
+			return err
+		}
+	}
 	d.show("", "")
 	d.setMode(r.mode())
 	w := startWorkers(ctx, d.session)
 	d.setWorkers(w)
 	defer d.setWorkers(nil)
 	defer func() { _ = w.stop(ctx) }() // If the write fails, the stored bound of extra copies still holds.
-	if err := d.follow(ctx, w); err != nil {
+	if err := d.follow(ctx, w, r.isLockingOut()); err != nil {
 		return err
 	}
 	return w.stop(ctx)
 }
 
-// follow applies the steps to each new survey. It returns nil when the workers are no longer needed.
-func (d *driver) follow(ctx context.Context, w *workers) error {
+// follow applies the steps to each new survey. It returns nil when the workers must stop.
+func (d *driver) follow(ctx context.Context, w *workers, lockingOut bool) error {
 	var watching *watch
 	var watched mode
-	for finishing := false; ; {
+	for locked, finishing := false, false; ; {
 		r, err := d.read()
-		if err != nil || r.Phase != phaseLastDrain || r.Step == httpapi.StepCancel {
+		if err != nil || r.Phase != phaseLastDrain || r.Step == httpapi.StepCancel || r.isLockingOut() != lockingOut {
 			return err
 		}
 		d.setMode(r.mode())
 		if r.Step == httpapi.StepFinish && !finishing {
-			if err := d.lockOutUsers(ctx, r); err != nil {
-				return err
-			}
 			finishing, watching = true, nil
 		}
 		queues, complete := w.figures()
+		bridged := factsOf(&survey{mode: r.mode()}, queues, complete)
+		switch {
+		case lockingOut && !locked && bridged.uncounted == "":
+			locked, watching, err = true, nil, d.lockOut(ctx, r)
+		case locked && !complete:
+			locked, err = false, d.unlock(ctx, d.isNeededByBridges)
+		}
+		if err != nil {
+			return err
+		}
 		if watching == nil || watched != r.mode() {
-			watching, watched = &watch{began: time.Now()}, r.mode()
-			watching.passed = factsOf(&survey{mode: watched}, queues, complete).passed
+			watching, watched = &watch{began: time.Now(), passed: bridged.passed}, r.mode()
 			d.show("", "")
 		}
 		if v := w.surveyed.Load(); v != nil && v.mode == watched {
@@ -185,7 +202,7 @@ func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *surv
 		d.show(waiting, "")
 	}
 	if next == r.position {
-		return d.addVhosts(ctx, r, v)
+		return d.followVhosts(ctx, r, v)
 	}
 	if next.Step != r.Step {
 		d.logger.Info("the migration goes to another step", "step", next.Step, "back", next.Back)
@@ -197,20 +214,26 @@ func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *surv
 	})
 }
 
-// addVhosts extends the migration to the vhosts that were made at the old broker since the start, once
-// this cluster has them too. The engine then restarts the link.
-func (d *driver) addVhosts(ctx context.Context, r *record, v *survey) error {
-	var added []string
+// followVhosts adds the old broker's new vhosts to the migration, once this cluster has them too. It
+// removes the deleted vhosts, whose bridges could never connect again. The engine then restarts the link.
+func (d *driver) followVhosts(ctx context.Context, r *record, v *survey) error {
+	var all []string
 	d.metadata.View(func(s *topology.State) {
 		for _, vhost := range v.vhosts {
-			if _, exists := s.Vhost(vhost); exists && !slices.Contains(r.Vhosts, vhost) {
-				added = append(added, vhost)
+			if _, exists := s.Vhost(vhost); exists || slices.Contains(r.Vhosts, vhost) {
+				all = append(all, vhost)
 			}
 		}
 	})
-	all := slices.Sorted(slices.Values(append(added, r.Vhosts...)))
-	if len(added) == 0 || len(encode(all))+len(encode(r.Source)) > maxSourceBytes {
+	if len(all) == 0 || slices.Equal(all, r.Vhosts) || len(encode(all))+len(encode(r.Source)) > maxSourceBytes {
 		return nil
 	}
-	return d.change(ctx, r.position, func(r *record) { r.Vhosts = all })
+	return d.change(ctx, r.position, func(r *record) {
+		for _, vhost := range r.Vhosts {
+			if !slices.Contains(all, vhost) {
+				r.addRemarks(fmt.Sprintf("vhost '%s' left the migration, because the old broker stopped listing it", vhost))
+			}
+		}
+		r.Vhosts = all
+	})
 }

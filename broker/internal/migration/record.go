@@ -22,12 +22,10 @@ const (
 // suppliedNote holds the fields Definitions and Queues of the source, which may be long.
 const suppliedNote = "supplied"
 
-// The phases of the step finish. Each is stored before its work begins, because the work of a later
-// phase makes the earlier ones impossible.
+// The phases of the step finish.
 const (
 	phaseLastDrain = ""        // the users are locked out, and the bridges drain once more
-	phaseCleanUp   = "cleanup" // the helper objects are removed, and the held-back links are made
-	phaseClose     = "close"   // the migration locks itself out
+	phaseCleanUp   = "cleanup" // the held-back links are made, and the secrets are erased
 )
 
 // record is the state of a migration. Its JSON is a stored format: its fields must keep their JSON

@@ -171,7 +171,7 @@ func (m *Service) tryCredentials(ctx context.Context, user string, r *record) er
 		return err
 	}
 	defer s.old.Close()
-	if _, err := s.old.Identify(ctx); err != nil || !r.bridgesMessages() || len(r.Vhosts) == 0 || r.Phase == phaseClose {
+	if _, err := s.old.Identify(ctx); err != nil || !r.bridgesMessages() || len(r.Vhosts) == 0 || r.isLockingOut() {
 		return err
 	}
 	end, err := s.dialOld(ctx, r.Vhosts[0])
@@ -235,16 +235,16 @@ func (m *Service) checkClientsHaveMoved(ctx context.Context, user string, r *rec
 }
 
 // Cancel stops the migration, and leaves all messages where they are. It reports whether the migration
-// is gone. If not, the link is still removing the helper objects.
+// is gone. If not, the link is still undoing the lock-out, or removing the helper objects.
 func (m *Service) Cancel(ctx context.Context, user string) (gone bool, err error) {
 	r, err := m.current(ctx)
 	if err != nil || r == nil {
 		return false, cmp.Or(err, errNoMigration)
 	}
-	isDone := false
+	isDone, isRepeated := false, r.Step == httpapi.StepCancel
 	err = m.change(ctx, user, r, func(r *record) error {
 		if isDone = r.Step == httpapi.StepDone; !isDone {
-			r.moveTo(position{Step: httpapi.StepCancel, Back: r.Back})
+			r.moveTo(position{Step: httpapi.StepCancel, Back: r.Back, Forced: isRepeated})
 		}
 		return nil
 	})

@@ -151,6 +151,9 @@ func (m *Service) Status(ctx context.Context) (httpapi.Migration, error) {
 	if !r.hasRights && r.Step != httpapi.StepDone {
 		status.Problem = errNoRights.Error()
 	}
+	if r.Step == httpapi.StepFinish && status.Problem != "" && readNote(m.config.Links.Metadata, limitsNote) != "" {
+		status.Warnings = append(status.Warnings, "the old broker may refuse new clients: a cancel lets them in again")
+	}
 	if !status.Live {
 		status.Queues = storedQueues(m.config.Links.Metadata)
 	}

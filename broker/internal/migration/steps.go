@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -24,7 +25,8 @@ type position struct {
 	Phase          string `json:"phase,omitempty"` // of the step finish
 	Back           bool   `json:"back,omitempty"`
 	DrainRequested bool   `json:"drain_requested,omitempty"`
-	// Forced makes the step finish ignore clients, and the messages that no bridge can take.
+	// Forced makes the step finish ignore clients, and the messages that no bridge can take. It makes the
+	// step cancel go on although the old broker stays locked.
 	Forced bool `json:"forced,omitempty"`
 }
 
@@ -82,6 +84,8 @@ type facts struct {
 	// movable describes ready messages that a bridge is about to take, and remaining describes any
 	// messages. Each is "" if there are no such messages.
 	movable, remaining string
+	// consumed describes a queue with a consumer, which may hold unacked messages, or is "".
+	consumed string
 	// uncounted says why the field counted is zero.
 	uncounted string
 }
@@ -106,7 +110,7 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 	}
 	switch {
 	case p.Step == httpapi.StepFinish:
-		return w.nextInFinish(p, f)
+		return w.nextInFinish(p, f, quiet)
 	case p.DrainRequested:
 	case f.clients > 0:
 		p.Step = httpapi.StepBridge
@@ -127,18 +131,21 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 	case waiting != "":
 		p.Step = httpapi.StepDrain
 		return p, waiting
-	case p.Step == httpapi.StepReady, w.readings >= emptyReadings && f.counted.Sub(w.emptySince) >= quiet:
+	case p.Step == httpapi.StepReady, w.isEmptyFor(quiet):
 		p.Step = httpapi.StepReady
 		return p, ""
 	}
 	p.Step = httpapi.StepCompare
-	return p, fmt.Sprintf("%s must stay without messages for %v", leavingSide(p.Back), quiet)
+	return p, mustStayEmpty(p.Back, quiet)
 }
 
-// nextInFinish ends the last drain.
-func (w *watch) nextInFinish(p position, f facts) (next position, waiting string) {
+// nextInFinish ends the last drain. It waits for the quiet time, because the statistics of the leaving
+// side are several seconds old.
+func (w *watch) nextInFinish(p position, f facts, quiet time.Duration) (next position, waiting string) {
 	if p.Forced {
 		f.clients, f.passed, f.remaining = 0, w.passed, f.movable
+	} else if f.remaining = cmp.Or(f.remaining, f.consumed); w.quietSince.After(w.began) {
+		w.began = w.quietSince // The last client has returned its unacked messages after the older counts.
 	}
 	switch waiting, _ = w.compare(f); {
 	case f.clients > 0:
@@ -146,8 +153,8 @@ func (w *watch) nextInFinish(p position, f facts) (next position, waiting string
 		return p, clientsRemain(f.clients, p.Back)
 	case waiting != "":
 		return p, waiting
-	case w.readings < emptyReadings && !p.Forced:
-		return p, "the queues are counted once more"
+	case !w.isEmptyFor(quiet) && !p.Forced:
+		return p, mustStayEmpty(p.Back, quiet)
 	}
 	p.Phase = phaseCleanUp
 	return p, ""
@@ -178,6 +185,15 @@ func (w *watch) compare(f facts) (waiting string, known bool) {
 	}
 	w.emptySince = time.Time{}
 	return waiting, known
+}
+
+// isEmptyFor reports whether enough readings have found the leaving side empty. REQUIRES: the latest did so.
+func (w *watch) isEmptyFor(quiet time.Duration) bool {
+	return w.readings >= emptyReadings && w.lastEmpty.Sub(w.emptySince) >= quiet
+}
+
+func mustStayEmpty(back bool, quiet time.Duration) string {
+	return fmt.Sprintf("%s must stay without messages for %v", leavingSide(back), quiet)
 }
 
 func leavingSide(back bool) string {

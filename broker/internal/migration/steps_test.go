@@ -13,22 +13,24 @@ func TestStepsFollowTheLeavingSide(t *testing.T) {
 	const quiet = 10 * time.Second
 	// Each letter is one reading, 5 s after the one before: c has clients, m has messages, p has passed
 	// messages, s has messages that no bridge can take, ? has unknown clients, u has unknown counts, o
-	// repeats the old reading, and a dot is empty.
+	// repeats the old reading, k has a consumer, l has counts from before the survey, and a dot is empty.
 	for name, c := range map[string]struct {
 		from           position
 		readings, want string
 	}{
-		"an empty side becomes ready":       {position{Step: "bridge"}, "......", "bridge bridge drain compare compare ready"},
-		"a client restarts the quiet time":  {position{Step: "bridge"}, "..c...", "bridge bridge bridge bridge bridge drain"},
-		"a client ends the drain":           {position{Step: "ready"}, ".c", "ready bridge"},
-		"a message restarts the comparison": {position{Step: "drain"}, "..m...m", "compare compare drain compare compare ready drain"},
-		"passing messages are not nothing":  {position{Step: "drain"}, "..pp.", "compare compare drain drain compare"},
-		"unknown clients start no drain":    {position{Step: "bridge"}, "????", "bridge bridge bridge bridge"},
-		"unknown counts prove nothing":      {position{Step: "drain"}, "..u...", "compare compare compare compare compare ready"},
-		"one reading counts once":           {position{Step: "drain"}, ".ooo", "compare compare compare compare"},
-		"a requested drain ignores clients": {position{Step: "bridge", DrainRequested: true}, "c?cc", "drain compare compare ready"},
-		"the last drain waits":              {position{Step: "finish"}, "ms.c...", "finish finish finish finish finish finish finishcleanup"},
-		"a forced finish still drains":      {position{Step: "finish", Forced: true}, "mus", "finish finish finishcleanup"},
+		"an empty side becomes ready":        {position{Step: "bridge"}, "......", "bridge bridge drain compare compare ready"},
+		"a client restarts the quiet time":   {position{Step: "bridge"}, "..c...", "bridge bridge bridge bridge bridge drain"},
+		"a client ends the drain":            {position{Step: "ready"}, ".c", "ready bridge"},
+		"a message restarts the comparison":  {position{Step: "drain"}, "..m...m", "compare compare drain compare compare ready drain"},
+		"passing messages are not nothing":   {position{Step: "drain"}, "..pp.", "compare compare drain drain compare"},
+		"unknown clients start no drain":     {position{Step: "bridge"}, "????", "bridge bridge bridge bridge"},
+		"unknown counts prove nothing":       {position{Step: "drain"}, "..u...", "compare compare compare compare compare ready"},
+		"one reading counts once":            {position{Step: "drain"}, ".ooo", "compare compare compare compare"},
+		"a requested drain ignores clients":  {position{Step: "bridge", DrainRequested: true}, "c?cc", "drain compare compare ready"},
+		"the last drain waits":               {position{Step: "finish"}, "ms.c...", "finish finish finish finish finish finish finishcleanup"},
+		"the last drain waits for consumers": {position{Step: "finish"}, "kkk...", "finish finish finish finish finish finishcleanup"},
+		"the last drain needs new counts":    {position{Step: "finish"}, "cl...", "finish finish finish finish finishcleanup"},
+		"a forced finish still drains":       {position{Step: "finish", Forced: true}, "mus", "finish finish finishcleanup"},
 	} {
 		now := time.Unix(1000, 0)
 		w, p, passed := watch{began: now}, c.from, uint64(0)
@@ -49,6 +51,10 @@ func TestStepsFollowTheLeavingSide(t *testing.T) {
 				f.remaining = "messages"
 			case 'u':
 				f.counted, f.uncounted = time.Time{}, "unknown"
+			case 'k':
+				f.clients, f.consumed = unknownClients, "a consumer"
+			case 'l':
+				f.counted = now.Add(-time.Second)
 			case 'p':
 				passed++
 			}
@@ -75,7 +81,7 @@ func TestRequestsChangeThePositionOnce(t *testing.T) {
 		{position{Step: "ready", DrainRequested: true}, "back", position{Step: "bridge", Back: true}},
 		{position{Step: "compare", Back: true}, "forward", position{Step: "bridge"}},
 		{position{Step: "ready", Back: true}, "finish", position{Step: "finish", Back: true}},
-		{position{Step: "finish", Phase: phaseClose}, "finish", position{Step: "finish", Phase: phaseClose}},
+		{position{Step: "finish", Phase: phaseCleanUp}, "finish", position{Step: "finish", Phase: phaseCleanUp}},
 		{position{Step: "finish"}, "back", position{}},
 		{position{Step: "done"}, "finish", position{Step: "done"}},
 		{position{Step: "cancel"}, "finish", position{}},
@@ -100,8 +106,9 @@ func TestASideIsEmptyOnlyIfNoMessageIsHiddenThere(t *testing.T) {
 		"":                {survey{}, httpapi.MigrationQueue{Here: 5}},
 		"5 messages left": {survey{mode: mode{back: true}}, httpapi.MigrationQueue{Here: 5}},
 		"1 message left":  {survey{}, httpapi.MigrationQueue{InFlight: 1}},
-		"2 unacked":       {survey{queues: []surveyedQueue{{queueKey{"/", "q"}, 0, 2}}}, httpapi.MigrationQueue{}},
-		"and no bridge":   {survey{queues: []surveyedQueue{{queueKey{"/", "other"}, 1, 0}}}, httpapi.MigrationQueue{}},
+		"2 unacked":       {survey{queues: []surveyedQueue{{queueKey{"/", "q"}, 0, 2, false}}}, httpapi.MigrationQueue{}},
+		"and no bridge":   {survey{queues: []surveyedQueue{{queueKey{"/", "other"}, 1, 0, false}}}, httpapi.MigrationQueue{}},
+		"no counts":       {survey{queues: []surveyedQueue{{queueKey{"/", "new"}, 0, 0, true}}}, httpapi.MigrationQueue{}},
 		"delayed":         {survey{delayed: "delayed"}, httpapi.MigrationQueue{}},
 		"does not answer": {survey{err: errors.New("down")}, httpapi.MigrationQueue{}},
 	} {
@@ -109,6 +116,20 @@ func TestASideIsEmptyOnlyIfNoMessageIsHiddenThere(t *testing.T) {
 		f := factsOf(&c.survey, []httpapi.MigrationQueue{c.queue}, true)
 		if got := f.remaining + f.uncounted; !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("got the reason %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOnlyAForcedFinishGetsPastAQueueThatIsDown(t *testing.T) {
+	for _, forced := range []bool{false, true} {
+		now := time.Unix(1000, 0)
+		w, p := watch{began: now}, position{Step: "finish", Forced: forced}
+		for range 2 * emptyReadings {
+			now = now.Add(time.Second)
+			p, _ = w.next(p, factsOf(&survey{began: now, hasClients: true}, []httpapi.MigrationQueue{{Name: "q", Problem: "down"}}, true), time.Second)
+		}
+		if ended := p.Phase == phaseCleanUp; ended != forced {
+			t.Errorf("with force %v, the last drain has ended: %v; want %v", forced, ended, forced)
 		}
 	}
 }

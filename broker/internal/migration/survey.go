@@ -33,6 +33,7 @@ type survey struct {
 type surveyedQueue struct {
 	queueKey
 	ready, unacked uint64
+	uncounted      bool // The statistics lack a queue that is new or down.
 }
 
 func (k queueKey) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", k.name, k.vhost) }
@@ -82,7 +83,7 @@ func (v *survey) readOld(ctx context.Context, old *oldbroker.Client) error {
 	}
 	for _, q := range queues {
 		if q.IsBridged() {
-			v.queues = append(v.queues, surveyedQueue{queueKey{q.Vhost, q.Name}, q.Ready, q.Unacked})
+			v.queues = append(v.queues, surveyedQueue{queueKey{q.Vhost, q.Name}, q.Ready, q.Unacked, !q.Counted})
 		}
 	}
 	exchanges, err := old.Exchanges(ctx)
@@ -99,7 +100,7 @@ func (v *survey) readHere(ctx context.Context, s *session) error {
 	_, err := s.callHere(ctx, http.MethodGet, "queues?columns=vhost,name,exclusive,auto_delete,messages_ready,messages_unacknowledged", nil, &queues)
 	for _, q := range queues {
 		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, helperPrefix) {
-			v.queues = append(v.queues, surveyedQueue{queueKey{q.Vhost, q.Name}, q.Ready, q.Unacked})
+			v.queues = append(v.queues, surveyedQueue{queueKey{q.Vhost, q.Name}, q.Ready, q.Unacked, false})
 		}
 	}
 	return err
@@ -122,14 +123,20 @@ func factsOf(v *survey, queues []httpapi.MigrationQueue, complete bool) facts {
 	}
 	bridged := make(map[queueKey]bool, len(queues))
 	for _, q := range queues {
-		key, ready, passed := queueKey{q.Vhost, q.Name}, q.There, q.Moved
+		key, ready, passed, consumers := queueKey{q.Vhost, q.Name}, q.There, q.Moved, q.ConsumersThere
 		if v.mode.back {
-			ready, passed = q.Here, q.Returned
+			ready, passed, consumers = q.Here, q.Returned, q.ConsumersHere
 		}
 		bridged[key], f.passed = true, f.passed+passed
+		if consumers > 0 && f.consumed == "" {
+			f.consumed = fmt.Sprintf("%s still has %s at %s", key, counted(uint64(consumers), "consumer"), leavingSide(v.mode.back))
+		}
 		switch {
+		case q.Checked.IsZero() && q.Problem != "": // The queue may be down for good, so a forced finish must get past it.
+			f.remaining = cmp.Or(f.remaining, fmt.Sprintf("%s can't be counted: %s", key, q.Problem))
+			continue
 		case q.Checked.IsZero() && f.uncounted == "":
-			f.uncounted = fmt.Sprintf("%s is not counted yet%s", key, because(q.Problem))
+			f.uncounted = fmt.Sprintf("%s is not counted yet", key)
 		case ready+q.InFlight > 0 && f.remaining == "":
 			f.remaining = fmt.Sprintf("%s has %s left%s", key, counted(ready+q.InFlight, "message"), because(q.Problem))
 		}
@@ -150,6 +157,8 @@ func (v *survey) outOfReach(bridged map[queueKey]bool) string {
 		switch {
 		case !bridged[q.queueKey] && q.ready+q.unacked > 0:
 			return fmt.Sprintf("%s has %s and no bridge: declare the queue on both sides", q.queueKey, counted(q.ready+q.unacked, "message"))
+		case !bridged[q.queueKey] && q.uncounted:
+			return fmt.Sprintf("%s has no counts and no bridge yet", q.queueKey)
 		case q.unacked > 0:
 			return fmt.Sprintf("%s has %s", q.queueKey, counted(q.unacked, "unacked message"))
 		}

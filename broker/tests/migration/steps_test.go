@@ -17,7 +17,11 @@ import (
 // fillOrders puts numbered messages into the queue orders, and returns the client's connection.
 func fillOrders(t *testing.T, b *broker.Broker, messages int) *amqp091.Connection {
 	t.Helper()
-	connection := bt.Dial(t, b.AMQPAddr().String())
+	return fillOrdersOver(t, bt.Dial(t, b.AMQPAddr().String()), messages)
+}
+
+func fillOrdersOver(t *testing.T, connection *amqp091.Connection, messages int) *amqp091.Connection {
+	t.Helper()
 	ch := bt.OpenChannel(t, connection)
 	_, err := ch.QueueDeclare("orders", true, false, false, false, nil)
 	bt.Must(t, err)
@@ -75,8 +79,7 @@ func TestAMigrationEndsWithTheUsersLockedOut(t *testing.T) {
 	}
 	expectOrders(t, s.here, 20)
 	for _, login := range []string{"guest:guest", "mover:s3cret"} {
-		if c, err := amqp091.Dial("amqp://" + login + "@" + s.old.AMQPAddr().String()); err == nil {
-			c.Close()
+		if !s.oldRefuses(login) {
 			t.Errorf("%s can connect to the old broker, want a refusal", login)
 		}
 	}

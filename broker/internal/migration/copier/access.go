@@ -25,6 +25,19 @@ func protectOwner(d *definitions.File, s *topology.State, owner string) {
 	drop(&d.Limits, func(l *definitions.Limits, _ definitions.Position) bool { return l.Of.User && l.Of.Name == owner })
 }
 
+// withoutLockOuts omits the limits that would close an existing user or vhost of this cluster. The finish
+// of an earlier migration leaves such limits at the old broker.
+func withoutLockOuts(all []definitions.Defined[definitions.Limits], s *topology.State) []definitions.Defined[definitions.Limits] {
+	return slices.DeleteFunc(slices.Clone(all), func(l definitions.Defined[definitions.Limits]) bool {
+		_, exists := s.Vhost(l.Is.Of.Name)
+		if l.Is.Of.User {
+			exists = s.User(l.Is.Of.Name) != nil
+		}
+		most := l.Is.Most["max-connections"]
+		return exists && most != nil && *most == 0
+	})
+}
+
 func sameLogin(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
 
 // ownerPermissions returns full permissions for the existing vhosts that the owner can't use yet. The

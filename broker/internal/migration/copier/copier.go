@@ -133,7 +133,7 @@ func (c *Copier) importAll(ctx context.Context, old *adapted, dryRun bool) (Resu
 	file := *old.file
 	var changed []string
 	c.config.Metadata.View(func(s *topology.State) {
-		changed = replacedUsers(&file, s)
+		changed, file.Limits = replacedUsers(&file, s), withoutLockOuts(file.Limits, s)
 		file.Permissions = slices.Concat(file.Permissions, ownerPermissions(&file, s, c.config.Owner))
 	})
 	done, err := c.importPart(ctx, &file, old, dryRun)

@@ -133,7 +133,7 @@ func TestPathsKeepThePrefixAndEscapeNames(t *testing.T) {
 	paths := make(chan string, 1)
 	c := clientOf(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { paths <- r.RequestURI }), Config{API: "/mq/api/"})
 	for name, escaped := range map[string]string{"a/b?c %": "a%2Fb%3Fc%20%25", "..": "%2E%2E"} {
-		if err := c.LockOutVhost(t.Context(), name); err != nil {
+		if err := c.SetConnectionLimit(t.Context(), "vhost", name, 0); err != nil {
 			t.Fatal(err)
 		}
 		if got, want := <-paths, "/mq/api/vhost-limits/"+escaped+"/max-connections"; got != want {

@@ -2,6 +2,7 @@ package oldbroker
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 )
 
@@ -15,27 +16,24 @@ func (c *Client) Users(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// LockOutUser refuses the user's new connections, by setting the limit max-connections to 0. Open
-// connections stay. It returns ErrUnavailable without the tag administrator, and if the old broker has
-// no user limits.
-func (c *Client) LockOutUser(ctx context.Context, user string) error {
-	return c.refuseConnections(ctx, "user-limits", user)
-}
+// NoLimit makes SetConnectionLimit remove the limit.
+const NoLimit = -1
 
-// LockOutVhost is like LockOutUser, but refuses all new connections to a vhost. That includes new
-// connections of the migration.
-func (c *Client) LockOutVhost(ctx context.Context, vhost string) error {
-	return c.refuseConnections(ctx, "vhost-limits", vhost)
-}
-
-func (c *Client) refuseConnections(ctx context.Context, kind, name string) error {
-	_, err := c.request(ctx, http.MethodPut, kind+"/"+escape(name)+"/max-connections", nil, []byte(`{"value":0}`))
+// SetConnectionLimit sets the limit max-connections of a vhost or a user. The argument kind is "vhost" or
+// "user". Open connections stay. It returns ErrUnavailable without the tag administrator, and if the old
+// broker has no such limits.
+func (c *Client) SetConnectionLimit(ctx context.Context, kind, name string, most int64) error {
+	method, body := http.MethodPut, fmt.Appendf(nil, `{"value":%d}`, most)
+	if most == NoLimit {
+		method, body = http.MethodDelete, nil
+	}
+	_, err := c.request(ctx, method, kind+"-limits/"+escape(name)+"/max-connections", nil, body)
 	return err
 }
 
-// connectionLimits returns the limit max-connections of each vhost or user that has one. The argument
+// ConnectionLimits returns the limit max-connections of each vhost or user that has one. The argument
 // kind is "vhost" or "user".
-func (c *Client) connectionLimits(ctx context.Context, kind string) (map[string]int64, error) {
+func (c *Client) ConnectionLimits(ctx context.Context, kind string) (map[string]int64, error) {
 	objects, err := c.list(ctx, kind+"-limits", "")
 	limits := make(map[string]int64)
 	for _, object := range objects {

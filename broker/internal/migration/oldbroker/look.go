@@ -153,10 +153,10 @@ func (c *Client) surveyClients(ctx context.Context, s *survey) (err error) {
 	if s.knowsClients = err == nil; isFailure(err) {
 		return err
 	}
-	if s.vhostLimits, err = c.connectionLimits(ctx, "vhost"); isFailure(err) {
+	if s.vhostLimits, err = c.ConnectionLimits(ctx, "vhost"); isFailure(err) {
 		return err
 	}
-	s.userLimits, err = c.connectionLimits(ctx, "user")
+	s.userLimits, err = c.ConnectionLimits(ctx, "user")
 	if s.knowsUserLimit = err == nil; isFailure(err) {
 		return err
 	}
