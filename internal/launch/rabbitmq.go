@@ -15,19 +15,37 @@ import (
 	"time"
 )
 
-// rabbitBin is the directory with scripts from Debian's rabbitmq-server package. These scripts run as
-// the calling user, whereas the scripts in /usr/sbin switch to the user rabbitmq.
-const rabbitBin = "/usr/lib/rabbitmq/bin"
+// prefixVariable names the environment variable that selects another RabbitMQ than Debian's. Its
+// value is an absolute directory with RabbitMQ's scripts in lib/rabbitmq/sbin and Erlang in bin, as
+// conda-forge installs them.
+const prefixVariable = "RABBIT_PREFIX"
 
-// RabbitMQ runs a node of Debian's RabbitMQ. It uses the default settings, except for ports,
-// directories and peer discovery.
+// rabbitScript returns the path of one of RabbitMQ's scripts. It avoids the wrappers in /usr/sbin and
+// in the prefix's bin, because they switch the user or the home directory.
+func rabbitScript(name string) string {
+	if prefix := os.Getenv(prefixVariable); prefix != "" {
+		return filepath.Join(prefix, "lib/rabbitmq/sbin", name)
+	}
+	return filepath.Join("/usr/lib/rabbitmq/bin", name)
+}
+
+// erlangProgram returns the command that runs one of Erlang's programs for the selected RabbitMQ.
+func erlangProgram(name string) string {
+	if prefix := os.Getenv(prefixVariable); prefix != "" {
+		return filepath.Join(prefix, "bin", name)
+	}
+	return name
+}
+
+// RabbitMQ runs a node of Debian's RabbitMQ, or of the one in the directory $RABBIT_PREFIX. It uses
+// the default settings, except for ports, directories and peer discovery.
 type RabbitMQ struct{}
 
 // Name implements Program.
 func (RabbitMQ) Name() string { return "rabbitmq" }
 
 func (RabbitMQ) find() (string, error) {
-	server := filepath.Join(rabbitBin, "rabbitmq-server")
+	server := rabbitScript("rabbitmq-server")
 	if _, err := os.Stat(server); err != nil {
 		return "", fmt.Errorf("%w: %w (Debian: apt-get install rabbitmq-server)", ErrAbsent, err)
 	}
@@ -75,7 +93,7 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 
 // Tool returns a command that runs one of RabbitMQ's tools, such as rabbitmqctl, against a node.
 func (RabbitMQ) Tool(ctx context.Context, c Config, name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, name), args...)
+	cmd := exec.CommandContext(ctx, rabbitScript(name), args...)
 	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
 	// To save CPU time, the tool runs with a single Erlang scheduler and without busy waiting.
 	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}")
@@ -88,7 +106,12 @@ func rabbitNode(amqpPort int) string { return fmt.Sprintf("bench%d@localhost", a
 // rabbitEnvironment isolates a node from all others on the machine. The node gets its own name,
 // ports, Erlang port mapper and home directory.
 func rabbitEnvironment(c Config) []string {
+	path := os.Getenv("PATH")
+	if prefix := os.Getenv(prefixVariable); prefix != "" {
+		path = filepath.Join(prefix, "bin") + string(os.PathListSeparator) + path
+	}
 	return []string{
+		"PATH=" + path,
 		"HOME=" + filepath.Join(c.Dir, "home"),
 		"RABBITMQ_NODENAME=" + rabbitNode(c.AMQPPort),
 		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1",
@@ -154,6 +177,14 @@ func (RabbitMQ) formed(ctx context.Context, all []Config) error {
 func (RabbitMQ) url(c Config) string { return c.amqpURL() }
 
 func (RabbitMQ) version(ctx context.Context) string {
+	if prefix := os.Getenv(prefixVariable); prefix != "" {
+		// The server's directory is named after its version. A bad pattern only means no match.
+		found, _ := filepath.Glob(filepath.Join(prefix, "lib/rabbitmq/plugins/rabbit-*"))
+		if len(found) == 0 {
+			return ""
+		}
+		return "RabbitMQ " + strings.TrimPrefix(filepath.Base(found[0]), "rabbit-")
+	}
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-W", "-f", "${Version}", "rabbitmq-server").Output()
 	if err != nil {
 		return ""
@@ -171,7 +202,7 @@ const mapperPatience = 5 * time.Second
 func (RabbitMQ) cleanup(c Config) {
 	deadline := time.Now().Add(mapperPatience)
 	for {
-		cmd := exec.Command("epmd", "-port", strconv.Itoa(c.epmdPort), "-kill")
+		cmd := exec.Command(erlangProgram("epmd"), "-port", strconv.Itoa(c.epmdPort), "-kill")
 		cmd.Env = append(os.Environ(), "ERL_EPMD_ADDRESS=127.0.0.1")
 		// An error means that no mapper is running, which is fine.
 		out, _ := cmd.CombinedOutput()
