@@ -6,8 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -63,9 +61,9 @@ func (l language) prepare(t *testing.T, e example) (dir string) {
 		t.Skip(l.untested)
 	}
 	if _, err := exec.LookPath(l.toolchain); l.toolchain != "" && err != nil {
-		installDebian(t, l.toolchainPackages)
+		systemtest.InstallDebian(t, l.toolchainPackages)
 	}
-	installDebian(t, l.packages)
+	systemtest.InstallDebian(t, l.packages)
 
 	dir = t.TempDir()
 	for name, text := range e.files {
@@ -78,44 +76,6 @@ func (l language) prepare(t *testing.T, e example) (dir string) {
 	setup.Env = append(setup.Environ(), "INSTALL="+e.install, "CHECKOUT="+checkout)
 	mustRun(t, setup)
 	return dir
-}
-
-// apt lets one test at a time install packages.
-var apt struct {
-	sync.Mutex
-	updated bool
-}
-
-// installDebian installs the packages that are missing. It skips the test if it can't install them
-// because apt-get is missing or the user is not root.
-func installDebian(t *testing.T, packages []string) {
-	t.Helper()
-	var missing []string
-	for _, name := range packages {
-		status, err := exec.CommandContext(t.Context(), "dpkg-query", "-W", "-f", "${Status}", name).Output()
-		if err != nil || !strings.HasSuffix(string(status), "ok installed") {
-			missing = append(missing, name)
-		}
-	}
-	if len(missing) == 0 {
-		return
-	}
-	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
-		systemtest.Impossible(t, "installing "+strings.Join(missing, " ")+" needs root on Debian")
-	}
-	apt.Lock()
-	defer apt.Unlock()
-	if !apt.updated {
-		// The update fails while another program is updating. The old lists may still be good enough.
-		if output, err := exec.CommandContext(t.Context(), "apt-get", "update", "-qq").CombinedOutput(); err != nil {
-			t.Logf("apt-get update: %v\n%s", err, output)
-		}
-		apt.updated = true
-	}
-	args := []string{"-o", "DPkg::Lock::Timeout=300", "install", "-qq", "--no-install-recommends"}
-	install := exec.CommandContext(t.Context(), "apt-get", append(args, missing...)...)
-	install.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
-	mustRun(t, install)
 }
 
 func mustRun(t *testing.T, cmd *exec.Cmd) {
