@@ -31,8 +31,11 @@ TIMES ?= 10
 MESSAGES ?= 1000000
 # make upgrade: the commit of the last release.
 LAST_RELEASE ?= 5636643
-# make limits: all, or short.
+# make limits, make migration: all, or short.
 PLAY ?= all
+# make migration-4: the version of RabbitMQ, and the directory that it is installed into.
+RABBIT_4 ?= 4.2.5
+RABBIT_4_PREFIX ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/mirrormq-rabbitmq-$(RABBIT_4)
 # make released: the name of BINARY's release. SETS=small records only the small data set.
 RELEASE ?=
 # make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.
@@ -138,6 +141,16 @@ rabbitmqctl-short: build ## the same for eight calls
 .PHONY: links
 links: build ## run shovels and federation between our broker and RabbitMQ, if it is installed
 	$(GOTEST) -count=1 -v -parallel 8 -timeout 10m ./internal/systemtest/links -binary $(abspath $(BINARY))
+
+.PHONY: migration migration-4
+migration: build ## migrate from RabbitMQ under live clients, kill each side, and go back (PLAY=short for a part)
+	$(GOTEST) -count=1 -v -parallel 2 -timeout 30m ./internal/systemtest/migration $(if $(filter short,$(PLAY)),-short) -binary $(abspath $(BINARY))
+
+migration-4: ## the same with RabbitMQ 4, which micromamba installs from conda-forge
+	@if [ ! -x "$(RABBIT_4_PREFIX)/lib/rabbitmq/sbin/rabbitmq-server" ]; then \
+	command -v micromamba >/dev/null || { echo "migration-4: it needs micromamba to install RabbitMQ $(RABBIT_4): skipped"; exit 0; }; \
+	micromamba create -q -y -p "$(RABBIT_4_PREFIX)" --override-channels -c conda-forge rabbitmq-server=$(RABBIT_4) || exit; fi; \
+	RABBIT_PREFIX="$(abspath $(RABBIT_4_PREFIX))" $(MAKE) migration
 
 .PHONY: shovel-speed
 shovel-speed: build ## measure our shovel, a Go program and RabbitMQ's shovel, and check the ratios (two minutes)

@@ -12,6 +12,7 @@
 //	limits       overload of a broker that has little memory     make limits
 //	hosts        brokers in network namespaces of their own      make hosts
 //	             (with single links cut), or brokers as pods
+//	migration    a move from a running RabbitMQ, with kills      make migration
 //	upgrade      reading data that earlier releases wrote        make released
 //	install      the program and the SDK, as users get them
 //	installed    the .deb, from its installation to its purge    make installed
