@@ -24,7 +24,7 @@ func TestTheWayBackWorksFromEachStep(t *testing.T) {
 			t.Parallel()
 			vhost, old := "from-"+step, &site{t: t, brokers: rabbit.brokers}
 			o := newOperator(t, old, startSite(t, launch.MirrorMQ{Binary: *binary}, 1))
-			o.options = []string{"--vhost", vhost}
+			o.options = append([]string{"--vhost", vhost}, shortWaits...)
 			old.addVhost(vhost)
 			o.addBacklog(vhost, 4, 250)
 			o.addFlow(vhost, nil, goPublisher, pythonConsumer, publisher)

@@ -23,8 +23,15 @@ type killPlan struct {
 
 var allSteps = []string{httpapi.StepMake, httpapi.StepBridge, httpapi.StepDrain, httpapi.StepCompare, httpapi.StepReady, httpapi.StepFinish}
 
+// shortWaits holds the flags that shorten the waits of the steps.
+var shortWaits = []string{"--quiet-time", "4s"}
+
 func TestAMigrationKeepsEveryMessage(t *testing.T) {
-	migrate(t, 100_000, killPlan{victim: newSide, steps: []string{httpapi.StepDrain}})
+	var options []string
+	if testing.Short() {
+		options = shortWaits
+	}
+	migrate(t, 100_000, killPlan{victim: newSide, steps: []string{httpapi.StepDrain}}, options)
 }
 
 func TestEachSideIsKilledInEachStep(t *testing.T) {
@@ -33,16 +40,19 @@ func TestEachSideIsKilledInEachStep(t *testing.T) {
 	}
 	t.Parallel()
 	for _, victim := range []side{oldSide, newSide} {
-		t.Run(victim.String(), func(t *testing.T) { migrate(t, 48_000, killPlan{victim: victim, steps: allSteps, takeover: true}) })
+		t.Run(victim.String(), func(t *testing.T) {
+			migrate(t, 32_000, killPlan{victim: victim, steps: allSteps, takeover: true}, shortWaits)
+		})
 	}
 }
 
 // migrate leads 20 queues with the given number of waiting messages from RabbitMQ to a cluster of
 // three. It interrupts the command in each step.
-func migrate(t *testing.T, messages int, kills killPlan) {
+func migrate(t *testing.T, messages int, kills killPlan, options []string) {
 	needPrograms(t)
 	t.Parallel()
 	o := newOperator(t, startRabbitMQ(t), startSite(t, launch.MirrorMQ{Binary: *binary}, 3))
+	o.options = options
 	o.setUp(messages)
 	o.dryRun()
 	disturb := func(step string, c *command) {

@@ -50,16 +50,16 @@ func needPrograms(t *testing.T) {
 }
 
 // startSite starts n brokers, which are killed when the test ends.
-func startSite(t *testing.T, program launch.Program, n int) *site {
+func startSite(t *testing.T, program launch.Program, n int, args ...string) *site {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true}, n)
+	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, Args: args}, n)
 	must(t, err)
 	t.Cleanup(func() {
 		cluster.Kill()
 		if t.Failed() {
-			t.Logf("the output of %s ends with:\n%s", program.Name(), cluster.Tail(3000))
+			t.Logf("the output of %s ends with:\n%s", program.Name(), cluster.Tail(2000))
 		}
 	})
 	return &site{t: t, brokers: cluster.Brokers}
@@ -68,7 +68,8 @@ func startSite(t *testing.T, program launch.Program, n int) *site {
 // startRabbitMQ starts the old broker, with its users.
 func startRabbitMQ(t *testing.T) *site {
 	t.Helper()
-	s := startSite(t, launch.RabbitMQ{}, 1)
+	// One scheduler without busy waiting saves CPU time.
+	s := startSite(t, launch.RabbitMQ{}, 1, strings.Fields("+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none")...)
 	t.Log("the old broker is", launch.Version(t.Context(), launch.RabbitMQ{}))
 	for user, tags := range map[*url.Userinfo]string{mover: "administrator", watcher: "monitoring", app: ""} {
 		password, _ := user.Password()
