@@ -69,6 +69,8 @@ func migrate(t *testing.T, messages int, kills killPlan, options []string) {
 	c := o.begin(start...)
 	o.awaitStep(httpapi.StepBridge)
 	o.moveOneOfEach(newSide)
+	// The finish relies on RabbitMQ's list of connections, which can be empty just after a restart.
+	o.await("the remaining clients are listed", func(m httpapi.Migration) bool { return m.ClientCount >= len(o.flows) })
 	o.expectRefusal("--finish")
 	disturb(httpapi.StepBridge, c.awaitOutput())
 	o.awaitFlow()
