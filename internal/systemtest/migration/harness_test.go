@@ -18,7 +18,10 @@ import (
 
 var binary = flag.String("binary", "", "the path of the mirrormq program; without it the tests are skipped")
 
-// patience limits every wait of a test.
+// startTime limits the start of a broker. On a loaded machine, RabbitMQ needs minutes.
+const startTime = 5 * time.Minute
+
+// patience limits every other wait of a test.
 const patience = 2 * time.Minute
 
 // The logins at the old broker. The migration must bring each user with its password.
@@ -52,7 +55,7 @@ func needPrograms(t *testing.T) {
 // startSite starts n brokers, which are killed when the test ends.
 func startSite(t *testing.T, program launch.Program, n int, args ...string) *site {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), startTime)
 	defer cancel()
 	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, Args: args}, n)
 	must(t, err)
@@ -93,7 +96,7 @@ func (s *site) addVhost(name string) {
 // restart starts broker i again after a kill.
 func (s *site) restart(i int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), startTime)
 	defer cancel()
 	b, err := launch.Start(ctx, s.brokers[i].Program, s.brokers[i].Config)
 	must(s.t, err)
