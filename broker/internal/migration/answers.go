@@ -49,10 +49,10 @@ func (s *session) relay(vhost string) *answers.Relay {
 }
 
 // rewriteReplyTo returns the hook that the bridges of a vhost call for each message.
-func (s *session) rewriteReplyTo(vhost string) func(context.Context, bool, *links.Outgoing) {
+func (s *session) rewriteReplyTo(vhost string) func(string, bool, *links.Outgoing) {
 	relay := s.relay(vhost)
-	return func(_ context.Context, toOld bool, out *links.Outgoing) {
-		out.ReplyTo = relay.ReplyTo(toOld, out.ReplyTo)
+	return func(queue string, toOld bool, out *links.Outgoing) {
+		out.ReplyTo = relay.ReplyTo(toOld, queue, out.ReplyTo)
 	}
 }
 
@@ -124,7 +124,10 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 	}
 	for _, x := range exchanges {
 		if c := catalogs[x.Vhost]; c != nil {
-			c.AddExchange(x.Name)
+			c.AddExchange(answers.Exchange{
+				Name: x.Name, Kind: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
+				Arguments: links.TableOfJSON(x.Arguments),
+			})
 		}
 	}
 	bindings, err := client.Bindings(ctx)

@@ -183,19 +183,11 @@ func TestInboxesReturnAfterALostConnection(t *testing.T) {
 		inbox := bt.Next(t, requests).ReplyTo
 		awaitShadow(t, other, queue, "a")
 
-		consumerOf := func(queue string) (found relayConsumer) {
-			for _, c := range bt.Get[[]relayConsumer](t, other, "consumers") {
-				if c.Queue.Name == queue {
-					found = c
-				}
-			}
-			return found
-		}
-		first := []relayConsumer{consumerOf(inbox), consumerOf(shadowPrefix + queue)}
+		first := []relayConsumer{consumerOf(t, other, inbox), consumerOf(t, other, shadowPrefix+queue)}
 		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first[0].Channel.Connection), "", 204)
 		bt.Eventually(t, "both inboxes have new consumers", func() bool {
 			return !slices.ContainsFunc(first, func(before relayConsumer) bool {
-				tag := consumerOf(before.Queue.Name).Tag
+				tag := consumerOf(t, other, before.Queue.Name).Tag
 				return tag == "" || tag == before.Tag
 			})
 		})
@@ -205,6 +197,98 @@ func TestInboxesReturnAfterALostConnection(t *testing.T) {
 		far.Send("events", "a", amqp091.Publishing{Body: []byte("event")})
 		expectDelivery(t, heard, "event", "a")
 	})
+}
+
+func TestAnAutoDeleteExchangeReturnsAfterALostConnection(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, s *sides, home, other *broker.Broker) {
+		subscribe := func(c bt.Client) (string, <-chan amqp091.Delivery) {
+			queue, heard := exclusiveQueue(c, "")
+			bt.Must(t, c.ExchangeDeclare("fleeting", "fanout", false, true, false, false, nil))
+			c.Bind(queue, "a", "fleeting")
+			return queue, heard
+		}
+		near, far := bt.NewClient(t, home), bt.NewClient(t, other)
+		before, _ := subscribe(far)
+		awaitShadow(t, home, before, "a")
+		queue, heard := subscribe(near)
+		awaitShadow(t, other, queue, "a")
+
+		// The exchange disappears with its last binding.
+		bt.ValueOf[int](t)(far.QueueDelete(before, false, false, false))
+		var first relayConsumer
+		bt.Eventually(t, "the shadow has a consumer", func() bool { first = consumerOf(t, other, shadowPrefix+queue); return first.Tag != "" })
+		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first.Channel.Connection), "", 204)
+		bt.Eventually(t, "the shadow has a new consumer", func() bool {
+			tag := consumerOf(t, other, shadowPrefix+queue).Tag
+			return tag != "" && tag != first.Tag
+		})
+		awaitShadow(t, other, queue, "a")
+		far.Send("fleeting", "a", amqp091.Publishing{Body: []byte("event")})
+		expectDelivery(t, heard, "event", "a")
+	})
+}
+
+func TestABacklogOfDeadRequestersGetsFewInboxes(t *testing.T) {
+	t.Parallel()
+	const n = 1000
+	s := startSides(t)
+	requester := bt.NewClient(t, s.old)
+	requester.Declare("work", nil)
+	backlog := make([]amqp091.Publishing, n)
+	for i := range backlog {
+		backlog[i].ReplyTo = "amq.gen-" + strconv.Itoa(i)
+	}
+	requester.PublishConfirmed("work", backlog...)
+	s.start()
+	requests, inboxes := bt.NewClient(t, s.here).Subscribe("work"), 0
+	for range n {
+		if strings.HasPrefix(bt.Next(t, requests).ReplyTo, replyPrefix) {
+			inboxes++
+		}
+	}
+	if inboxes > n*9/10 { // The number grows with the time that the backlog takes.
+		t.Errorf("expected few inboxes for %d dead requesters, got %d", n, inboxes)
+	}
+}
+
+func TestAnAlarmAtTheOldBrokerLeavesTheShadowsAlone(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	there, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	queue, heard := exclusiveQueue(there, "")
+	there.Bind(queue, "a", "amq.topic")
+	s.start()
+	awaitShadow(t, s.here, queue, "a")
+	listener, _ := exclusiveQueue(here, "")
+	here.Bind(listener, "b", "amq.topic")
+	awaitShadow(t, s.old, listener, "b")
+	var first relayConsumer
+	bt.Eventually(t, "the shadow has a consumer", func() bool { first = consumerOf(t, s.old, shadowPrefix+listener); return first.Tag != "" })
+
+	setDiskLimit := func(bytes string) {
+		bt.Request(t, s.old, bt.Guest, "PUT", "broker/settings", `{"disk_free_limit":{"bytes":`+bytes+`}}`, 204)
+	}
+	setDiskLimit("1000000000000000000")
+	bt.Eventually(t, "the old broker blocks the relay", func() bool {
+		here.Send("amq.topic", "a", amqp091.Publishing{Body: []byte("event")})
+		return slices.ContainsFunc(bt.Get[[]struct{ State string }](t, s.old, "connections"), func(c struct{ State string }) bool { return c.State == "blocked" })
+	})
+	here.Bind(listener, "c", "amq.topic")
+	awaitShadow(t, s.old, listener, "b", "c")
+	if now := consumerOf(t, s.old, shadowPrefix+listener); now != first {
+		t.Errorf("expected the shadow to keep its consumer %+v, got %+v", first, now)
+	}
+	setDiskLimit("1")
+	expectDelivery(t, heard, "event", "a")
+}
+
+func consumerOf(t *testing.T, b *broker.Broker, queue string) (found relayConsumer) {
+	for _, c := range bt.Get[[]relayConsumer](t, b, "consumers") {
+		if c.Queue.Name == queue {
+			found = c
+		}
+	}
+	return found
 }
 
 // relayConsumer holds the fields of /api/consumers that tell which connection consumes an inbox.

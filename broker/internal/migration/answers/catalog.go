@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -17,15 +18,33 @@ const maxShadows = 2000
 
 // Catalog lists the queues, exchanges and bindings that one side has in one vhost.
 type Catalog struct {
+	at        time.Time
 	queues    map[string]bool // true for a temporary queue
-	exchanges map[string]bool
+	exchanges map[string]*Exchange
 	bindings  map[string][]binding // by the name of a temporary queue
+}
+
+// Exchange holds what a client declares an exchange with.
+type Exchange struct {
+	Name, Kind                    string
+	Durable, AutoDelete, Internal bool
+	Arguments                     amqp.Table
+}
+
+// mayVanish reports whether the exchange is auto-delete, and has a kind that every broker knows. An
+// unknown kind would close the connection that declares it.
+func (x *Exchange) mayVanish() bool {
+	return x != nil && x.AutoDelete &&
+		slices.Contains([]string{amqp.ExchangeDirect, amqp.ExchangeFanout, amqp.ExchangeTopic, amqp.ExchangeHeaders}, x.Kind)
 }
 
 // binding is a binding of a temporary queue.
 type binding struct {
 	exchange, key string
 	arguments     amqp.Table
+	// declare, if not nil, is the exchange, which the relay declares before it binds. An auto-delete exchange
+	// disappears when its subscriber moves, and when the relay loses its connection. Its publishers need it.
+	declare *Exchange
 }
 
 // id is equal for equal bindings. Package fmt prints the keys of a map in sorted order.
@@ -33,20 +52,20 @@ func (b binding) id() string { return fmt.Sprintf("%q %q %#v", b.exchange, b.key
 
 // NewCatalog returns an empty catalog.
 func NewCatalog() *Catalog {
-	return &Catalog{queues: map[string]bool{}, exchanges: map[string]bool{}, bindings: map[string][]binding{}}
+	return &Catalog{at: time.Now(), queues: map[string]bool{}, exchanges: map[string]*Exchange{}, bindings: map[string][]binding{}}
 }
 
 // AddQueue lists a queue. A queue is temporary if it is exclusive or auto-delete.
 func (c *Catalog) AddQueue(name string, isTemporary bool) { c.queues[name] = isTemporary }
 
 // AddExchange lists an exchange.
-func (c *Catalog) AddExchange(name string) { c.exchanges[name] = true }
+func (c *Catalog) AddExchange(x Exchange) { c.exchanges[x.Name] = &x }
 
 // AddBinding lists a binding of a queue that was added before. It ignores the default exchange, and the
 // exchanges in which a broker reports on itself, such as amq.rabbitmq.log.
 func (c *Catalog) AddBinding(queue, exchange, key string, arguments amqp.Table) {
 	if c.queues[queue] && exchange != "" && !strings.HasPrefix(exchange, "amq.rabbitmq.") {
-		c.bindings[queue] = append(c.bindings[queue], binding{exchange, key, arguments})
+		c.bindings[queue] = append(c.bindings[queue], binding{exchange: exchange, key: key, arguments: arguments})
 	}
 }
 
@@ -61,7 +80,7 @@ func (c *Catalog) hasQueue(name string) (has bool) {
 func catalogOf(s *topology.State, vhost string) *Catalog {
 	c := NewCatalog()
 	for _, x := range s.Exchanges(vhost) {
-		c.AddExchange(x.Name)
+		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, links.ClientTable(x.Arguments)})
 	}
 	for _, q := range s.Queues(vhost) {
 		if c.AddQueue(q.Name, isTemporary(q)); isTemporary(q) {
@@ -94,7 +113,10 @@ func planShadows(home, other *Catalog) (shadows map[string]shadow, omitted int) 
 		}
 		s := shadow{subscriber: queue, bindings: map[string]binding{}}
 		for _, b := range home.bindings[queue] {
-			if other.exchanges[b.exchange] {
+			if x := home.exchanges[b.exchange]; x.mayVanish() {
+				b.declare = x
+			}
+			if b.declare != nil || other.exchanges[b.exchange] != nil {
 				s.bindings[b.id()] = b
 			}
 		}

@@ -22,7 +22,7 @@ func TestOnlyASubscriberOfOneSideGetsAShadow(t *testing.T) {
 	home.AddQueue("bridged", false)
 	home.AddBinding("bridged", "events", "key", nil)
 	for _, exchange := range []string{"", "events", "amq.rabbitmq.log"} {
-		other.AddExchange(exchange)
+		other.AddExchange(Exchange{Name: exchange})
 	}
 	other.AddQueue("on both sides", true)
 
@@ -34,7 +34,7 @@ func TestOnlyASubscriberOfOneSideGetsAShadow(t *testing.T) {
 
 func TestTheNumberOfShadowsIsBounded(t *testing.T) {
 	home, other := NewCatalog(), NewCatalog()
-	other.AddExchange("events")
+	other.AddExchange(Exchange{Name: "events"})
 	for i := range maxShadows + 3 {
 		home.AddQueue(strconv.Itoa(i), true)
 		home.AddBinding(strconv.Itoa(i), "events", "", nil)

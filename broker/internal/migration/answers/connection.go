@@ -1,6 +1,7 @@
 package answers
 
 import (
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -11,7 +12,7 @@ import (
 // prefetch limits the messages of one inbox that the relay holds in memory.
 const prefetch = 32
 
-// connection is the relay's connection to one side, with the inboxes that it owns. It has three channels,
+// connection is a connection of the relay, with the inboxes that it owns. It has at most three channels,
 // however many inboxes there are. A refused declare or publish closes only its own channel.
 type connection struct {
 	end                              *links.End
@@ -19,10 +20,20 @@ type connection struct {
 	inboxes                          map[string]*inbox
 	// refused holds when the broker last refused to declare an inbox, by the inbox's name.
 	refused map[string]time.Time
+	// blocked is set while an alarm keeps the broker from reading this connection.
+	blocked atomic.Bool
 }
 
 func newConnection(end *links.End) *connection {
-	return &connection{end: end, declaring: end.Channel, inboxes: map[string]*inbox{}, refused: map[string]time.Time{}}
+	c := &connection{end: end, declaring: end.Channel, inboxes: map[string]*inbox{}, refused: map[string]time.Time{}}
+	notices := end.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))
+	go func() {
+		for notice := range notices { // The channel closes with the connection.
+			c.blocked.Store(notice.Active)
+		}
+		c.blocked.Store(false)
+	}()
+	return c
 }
 
 func (c *connection) isBroken() bool {

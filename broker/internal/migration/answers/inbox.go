@@ -121,6 +121,11 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 			continue
 		}
 		in.tried[id] = time.Now()
+		if x := b.declare; x != nil { // After a refusal, the exchange may exist all the same. The bind tells.
+			_ = declare(func(ch *amqp.Channel) error {
+				return ch.ExchangeDeclare(x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, false, x.Arguments)
+			})
+		}
 		if refusal := declare(func(ch *amqp.Channel) error { return ch.QueueBind(name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
 			err = fmt.Errorf("binding queue %q to exchange %q: %w", name, b.exchange, refusal)
 			if s.inbox(name) == nil {

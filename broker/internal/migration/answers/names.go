@@ -27,5 +27,10 @@ func inboxName(prefix, queue string) string {
 // isHelper reports whether a queue belongs to the migration.
 func isHelper(queue string) bool { return strings.HasPrefix(queue, helperPrefix) }
 
+// isDirectReply reports whether the name is an address for direct reply-to, which no listing shows.
+func isDirectReply(queue string) bool {
+	return isGenerated(queue) && strings.Contains(queue, ".reply-to.")
+}
+
 // isGenerated reports whether a broker has chosen the name, as for amq.gen-… and direct reply-to.
 func isGenerated(queue string) bool { return strings.HasPrefix(queue, "amq.") }

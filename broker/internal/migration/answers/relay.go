@@ -19,7 +19,7 @@ import (
 type Config struct {
 	Vhost string
 	// DialOld and DialHere connect to the vhost at the old broker and in this cluster. The relay holds at
-	// most one connection to each side, and only while it has work there.
+	// most two connections to each side, and only while it has work there.
 	DialOld, DialHere func(context.Context) (*links.End, error)
 	// View runs a function under the read lock of this cluster's topology.
 	View func(func(*topology.State))
@@ -49,6 +49,9 @@ func New(config Config) *Relay {
 	r.warnings.logger = config.Logger.With("vhost", config.Vhost)
 	r.old = newSide(&r.config, "the old broker", config.DialOld, &r.warnings)
 	r.here = newSide(&r.config, "this cluster", config.DialHere, &r.warnings)
+	for _, s := range []*side{r.old, r.here} {
+		s.sender = newSide(s.config, s.name, s.dial, s.warnings)
+	}
 	return r
 }
 
@@ -70,7 +73,7 @@ func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog
 			f()
 		})
 	}
-	for _, s := range []*side{r.old, r.here} {
+	for _, s := range []*side{r.old.sender, r.here.sender, r.old, r.here} {
 		s.onConsume = func(in *inbox, deliveries <-chan amqp.Delivery) {
 			start(func() { r.forward(s, in, deliveries) })
 		}
@@ -152,9 +155,9 @@ func (r *Relay) forward(from *side, in *inbox, deliveries <-chan amqp.Delivery) 
 	defer close(in.ended)
 	to := r.opposite(from)
 	for d := range deliveries {
-		d.ReplyTo = r.replyAddress(from, d.ReplyTo)
-		to.do(func(ctx context.Context) error {
-			return to.publish(ctx, &d, func(out *links.Outgoing) { r.address(to, in.target, out) })
+		d.ReplyTo = r.replyAddress(from, in.target, d.ReplyTo)
+		to.sender.do(func(ctx context.Context) error {
+			return to.sender.publish(ctx, &d, func(out *links.Outgoing) { r.address(to, in.target, out) })
 		})
 		_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.
 	}
@@ -183,9 +186,15 @@ func (r *Relay) address(to *side, queue string, out *links.Outgoing) {
 	}
 }
 
+// mayNameQueue reports whether the old broker may have a queue with the given name. It misses a queue that
+// a client has declared there since the latest listing, so it does not trust an outdated listing.
 func (r *Relay) mayNameQueue(key string) bool {
+	old := r.oldCatalog.Load()
+	if old == nil || time.Since(old.at) > r.config.idleTime() {
+		return true
+	}
 	exists, _ := r.findHere(key)
-	return exists || isGenerated(key) || isHelper(key) || r.oldCatalog.Load().hasQueue(key)
+	return exists || isGenerated(key) || isHelper(key) || old.hasQueue(key)
 }
 
 // findHere looks a queue up in this cluster.

@@ -2,51 +2,37 @@ package answers
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
-
-	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-const (
-	// maxReplies limits the reply inboxes of one vhost on one side. Beyond it, the inbox that was unused
-	// for the longest time is deleted.
-	maxReplies = 2000
-	// maxProbes limits the remembered results of passive declares.
-	maxProbes = 10_000
-)
+// maxReplies limits the reply inboxes of one vhost on one side. Beyond it, the inbox that was unused
+// for the longest time is deleted.
+const maxReplies = 2000
 
 // reply records that requests have named a reply inbox. The record outlives a lost connection, so that
 // the relay can declare the inbox again.
 type reply struct {
-	queue   string // the requester's queue on the other side
-	used    time.Time
-	checked time.Time // when the requester's queue was last known to exist
+	queue string // the requester's queue on the other side
+	used  time.Time
 }
 
-// probe is the result of a passive declare.
-type probe struct {
-	exists bool
-	at     time.Time
-}
-
-// ReplyTo returns the reply_to for a message that passes to the other side. toOld is the message's
-// direction. If the result names a reply inbox, that inbox exists when ReplyTo returns.
+// ReplyTo returns the reply_to for a message that passes from the queue "source" to the other side. toOld
+// is the message's direction. If the result names a reply inbox, that inbox exists when ReplyTo returns.
 //
 // The value stays as it is if it names a bridged queue or no queue at all, and after a failure.
-func (r *Relay) ReplyTo(toOld bool, replyTo string) string {
+func (r *Relay) ReplyTo(toOld bool, source, replyTo string) string {
 	if toOld {
-		return r.replyAddress(r.here, replyTo)
+		return r.replyAddress(r.here, source, replyTo)
 	}
-	return r.replyAddress(r.old, replyTo)
+	return r.replyAddress(r.old, source, replyTo)
 }
 
-func (r *Relay) replyAddress(from *side, replyTo string) string {
+func (r *Relay) replyAddress(from *side, source, replyTo string) string {
 	if isHelper(replyTo) {
 		return restore(from, replyTo)
 	}
-	if replyTo == "" || !r.needsInbox(from, replyTo) {
+	if replyTo == "" || !r.needsInbox(from, source, replyTo) {
 		return replyTo
 	}
 	to, name := r.opposite(from), inboxName(replyPrefix, replyTo)
@@ -72,54 +58,65 @@ func restore(from *side, name string) string {
 }
 
 // needsInbox reports whether a queue exists on the requester's side, and has no bridge.
-func (r *Relay) needsInbox(from *side, queue string) bool {
+func (r *Relay) needsInbox(from *side, source, queue string) bool {
 	isHere, temporary := r.findHere(queue)
 	switch {
 	case from == r.here:
-		return isHere && (temporary || !r.existsAtOld(queue))
+		return isHere && (temporary || !r.existsAtOld(source, queue))
 	case isHere && !temporary:
 		return false
 	}
-	// A generated name needs no passive declare, for which RabbitMQ would log an error.
-	return isGenerated(queue) || r.existsAtOld(queue)
+	return isGenerated(queue) && r.here.hasReply(queue) || r.existsAtOld(source, queue)
 }
 
-// existsAtOld asks the old broker only about a queue that the latest listing lacks. In doubt it returns true.
-func (r *Relay) existsAtOld(queue string) bool {
+// existsAtOld asks the old broker only about a queue that the latest listing lacks.
+func (r *Relay) existsAtOld(source, queue string) bool {
 	exists := true
 	if !r.oldCatalog.Load().hasQueue(queue) {
 		r.old.do(func(ctx context.Context) (err error) {
-			exists, err = r.old.hasQueue(ctx, queue)
+			exists, err = r.old.mayHaveQueue(ctx, source, queue)
 			return err
 		})
 	}
 	return exists
 }
 
+// hasReply reports whether the side has a reply inbox for a queue of the other side.
+func (s *side) hasReply(queue string) (has bool) {
+	s.do(func(context.Context) error {
+		has = s.replies[inboxName(replyPrefix, queue)] != nil
+		return nil
+	})
+	return has
+}
+
+// isGone reports whether the requester of a reply inbox on the side s has certainly left. It does not ask
+// the old broker, which would log an error for each requester.
+func (r *Relay) isGone(s *side, record *reply) bool {
+	if s == r.old {
+		exists, _ := r.findHere(record.queue)
+		return !exists
+	}
+	old := r.oldCatalog.Load()
+	return old != nil && old.at.Sub(record.used) > r.config.idleTime() && !old.hasQueue(record.queue) && !isDirectReply(record.queue)
+}
+
 // alignReplies deletes a side's reply inboxes whose requesters are gone. It also declares those again
 // that disappeared with a connection.
 func (r *Relay) alignReplies(s *side) {
-	due, lost := map[string]reply{}, map[string]string{}
+	gone, lost := map[string]time.Time{}, map[string]string{}
 	s.do(func(context.Context) error {
 		for name, record := range s.replies {
-			if time.Since(record.checked) > r.config.idleTime() {
-				record.checked = time.Now()
-				due[name] = *record
-			}
-			if s.inbox(name) == nil {
+			if time.Since(record.used) > r.config.idleTime() && r.isGone(s, record) {
+				gone[name] = record.used
+			} else if s.inbox(name) == nil {
 				lost[name] = record.queue
 			}
 		}
 		return nil
 	})
-	for name, record := range due {
-		exists, _ := r.findHere(record.queue)
-		if s == r.here {
-			exists = r.existsAtOld(record.queue)
-		}
-		if !exists {
-			s.do(func(ctx context.Context) error { return s.closeReply(ctx, name, record.used) })
-		}
+	for name, used := range gone {
+		s.do(func(ctx context.Context) error { return s.closeReply(ctx, name, used) })
 	}
 	for name, queue := range lost {
 		s.do(func(ctx context.Context) (err error) {
@@ -147,8 +144,7 @@ func (s *side) openReply(ctx context.Context, name, queue string) error {
 	if _, err := s.declareInbox(ctx, name, queue); err != nil {
 		return err
 	}
-	now := time.Now()
-	s.replies[name] = &reply{queue: queue, used: now, checked: now}
+	s.replies[name] = &reply{queue: queue, used: time.Now()}
 	return nil
 }
 
@@ -160,28 +156,4 @@ func (s *side) closeReply(ctx context.Context, name string, used time.Time) erro
 	}
 	delete(s.replies, name)
 	return s.deleteInbox(ctx, name)
-}
-
-// hasQueue declares a queue passively. It remembers the result, because some libraries put a name without
-// a queue into every message. After an error it returns true. REQUIRES: called in a job.
-func (s *side) hasQueue(ctx context.Context, queue string) (bool, error) {
-	if known, ok := s.probes[queue]; ok && time.Since(known.at) < s.config.idleTime() {
-		return known.exists, nil
-	}
-	err := s.call(ctx, func(c *connection) error {
-		return c.declare(func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
-			return err
-		})
-	})
-	var refusal *amqp.Error
-	if err != nil && (!errors.As(err, &refusal) || !refusal.Server || !refusal.Recover) {
-		return true, err
-	}
-	if len(s.probes) >= maxProbes {
-		clear(s.probes)
-	}
-	exists := err == nil || refusal.Code != amqp.NotFound // Another client's exclusive queue is locked.
-	s.probes[queue] = probe{exists, time.Now()}
-	return exists, nil
 }

@@ -10,10 +10,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// callTimeout is how long a broker may take for one call. A broker with an alarm stops reading from a
-// connection that publishes. The relay then closes the connection, so that the bridges don't wait for ever.
+// callTimeout is how long a broker may take for one call. The relay then closes the connection, so that
+// the bridges don't wait for ever.
 const callTimeout = 10 * time.Second
 
 // side is the old broker or this cluster. One goroutine runs the side's jobs, one at a time.
@@ -26,6 +27,9 @@ type side struct {
 	// onConsume starts the goroutine that empties an inbox.
 	onConsume func(*inbox, <-chan amqp.Delivery)
 	jobs      chan job
+	// sender publishes to the same broker, and has no sender itself. A broker with an alarm stops reading from
+	// a connection that publishes. That must neither cost the inboxes, nor hold up the bridges.
+	sender *side
 	// stopped holds a channel that is closed when callers should no longer wait for the side's goroutine.
 	stopped atomic.Pointer[chan struct{}]
 
@@ -35,7 +39,7 @@ type side struct {
 	dialError  error // of the latest dial
 	lastDial   time.Time
 	replies    map[string]*reply // by the inbox's name
-	probes     map[string]probe  // by the queue's name
+	probes     probes
 }
 
 type job struct {
@@ -52,7 +56,7 @@ func (j job) run(ctx context.Context) (err error) {
 func newSide(config *Config, name string, dial func(context.Context) (*links.End, error), w *warnings) *side {
 	s := &side{
 		config: config, name: name, dial: dial, warnings: w, jobs: make(chan job),
-		replies: map[string]*reply{}, probes: map[string]probe{},
+		replies: map[string]*reply{},
 	}
 	// A bridge may pass its first request just before the relay runs.
 	early := make(chan struct{})
@@ -79,7 +83,7 @@ func (s *side) run(ctx context.Context) {
 				s.warnings.add(fmt.Errorf("%s: %w", s.name, err))
 			}
 		case <-idle.C:
-			if c := s.connection; c != nil && len(c.inboxes) == 0 && time.Since(s.lastCall) > s.config.idleTime() {
+			if c := s.connection; c != nil && len(c.inboxes) == 0 && !c.blocked.Load() && time.Since(s.lastCall) > s.config.idleTime() {
 				s.disconnect()
 			}
 		case <-ctx.Done():
@@ -141,6 +145,12 @@ func (s *side) disconnect() {
 // publish sends a delivery of the other side to the address that the function address sets.
 // REQUIRES: called in a job.
 func (s *side) publish(ctx context.Context, d *amqp.Delivery, address func(*links.Outgoing)) error {
+	// A new connection would be blocked too, and RabbitMQ keeps the abandoned ones until its alarm ends.
+	for s.connection != nil && s.connection.blocked.Load() {
+		if err := base.Sleep(ctx, s.config.Interval); err != nil {
+			return err
+		}
+	}
 	return s.call(ctx, func(c *connection) error {
 		out, fits := c.end.Prepare(d, address)
 		if !fits {

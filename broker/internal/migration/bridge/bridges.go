@@ -31,7 +31,7 @@ type Config struct {
 	// counts must not overtake one another. Several goroutines call Store at once.
 	Store func(ctx context.Context, queue string) error
 	// Rewrite, if not nil, may change a message before it is published. Several goroutines call it at once.
-	Rewrite func(ctx context.Context, toOld bool, out *links.Outgoing)
+	Rewrite func(queue string, toOld bool, out *links.Outgoing)
 
 	// Poll is the pause between two sweeps over the queues.
 	Poll time.Duration

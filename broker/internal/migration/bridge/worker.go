@@ -114,7 +114,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *links.End) *l
 				addressOld(d, out, q.name)
 			}
 			if c.Rewrite != nil {
-				c.Rewrite(ctx, w.direction == toOld, out)
+				c.Rewrite(q.name, w.direction == toOld, out)
 			}
 			return true
 		},

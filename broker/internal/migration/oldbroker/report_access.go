@@ -7,7 +7,7 @@ import (
 )
 
 // connectionsPerVhost is the most connections that a migration opens to one vhost of the old broker.
-const connectionsPerVhost = 5
+const connectionsPerVhost = 6
 
 // checkAccess reports what keeps the migration from using the old broker.
 func (s *survey) checkAccess(f *findings) {
