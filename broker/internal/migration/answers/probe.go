@@ -16,6 +16,9 @@ const (
 	maxMisses = 3
 	// probeEvery is how many generated names share one probe. The other names count as existing.
 	probeEvery = 10
+	// maxDirect is how many new addresses for direct reply-to may come from one source in one interval. The
+	// others count as missing. A probe of such an address can crash RabbitMQ's side of the connection.
+	maxDirect = 100
 	// maxProbes limits the remembered results and tallies.
 	maxProbes = 10_000
 )
@@ -35,6 +38,19 @@ type probe struct {
 type tally struct {
 	generated, misses int
 	probed            time.Time
+	direct            int
+	directSince       time.Time
+}
+
+// admitDirect counts an address for direct reply-to, and reports whether it is within maxDirect.
+func (t *tally) admitDirect(interval time.Duration) bool {
+	if time.Since(t.directSince) > interval {
+		t.direct, t.directSince = 0, time.Now()
+	}
+	if t.direct++; t.direct == maxDirect {
+		t.directSince = time.Now() // The pause is a whole interval, however long the declares have taken.
+	}
+	return t.direct <= maxDirect
 }
 
 // mayHaveQueue guesses whether a queue exists that a message from the queue "source" names. It remembers
@@ -50,6 +66,9 @@ func (s *side) mayHaveQueue(ctx context.Context, source, queue string) (bool, er
 	}
 	t := p.tallies[source]
 	defer func() { p.tallies[source] = t }()
+	if isDirectReply(queue) {
+		return t.admitDirect(s.config.Interval), nil
+	}
 	age := time.Since(t.probed)
 	if age > s.config.idleTime() {
 		t.misses = 0
@@ -63,13 +82,13 @@ func (s *side) mayHaveQueue(ctx context.Context, source, queue string) (bool, er
 		}
 	}
 	exists, err := s.hasQueue(ctx, queue)
-	if err != nil {
-		return true, err
-	}
+	t.probed = time.Now()
 	if t.misses++; exists {
 		t.misses = 0
 	}
-	t.probed = time.Now()
+	if err != nil {
+		return true, err
+	}
 	p.results[queue] = probe{exists, t.probed}
 	return exists, nil
 }
