@@ -75,7 +75,7 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 // fields of these structs and of every Config struct. All other structs may be used only through
 // their methods.
 var values = []string{
-	"alarms.Resources", "backups.Options", "bridge.Counts", "bridge.Side", "bridge.Status", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
+	"alarms.Resources", "answers.Exchange", "backups.Options", "bridge.Counts", "bridge.Side", "bridge.Status", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
