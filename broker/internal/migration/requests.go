@@ -230,6 +230,8 @@ func (m *Service) checkClientsHaveMoved(ctx context.Context, user string, r *rec
 		return refused("%s, such as %s (%s): move them first, or force the finish", clientsRemain(len(clients), r.Back), cmp.Or(first.Name, first.User), first.Address)
 	case !known && !r.DrainRequested && r.bridgesMessages():
 		return refused("the clients of %s are unknown: request the drain when they have moved, or force the finish", leavingSide(r.Back))
+	case r.Step == httpapi.StepBridge && r.locksOut(): // RabbitMQ lists a new connection only after several seconds.
+		return refused("the old broker must stay without clients for %v: wait for the drain, or request it", s.timing.Quiet)
 	}
 	return nil
 }

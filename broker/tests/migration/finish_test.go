@@ -36,6 +36,7 @@ func (s *sides) finishWith(lastMoment func()) {
 	defer close(released)
 	s.source.API = strings.Replace(server.URL, "//", "//guest:guest@", 1)
 	s.start()
+	s.request("drain")
 	s.request("finish")
 	s.await("the lock-out", func(httpapi.Migration) bool { return base.IsClosed(reached) })
 	lastMoment()
@@ -108,6 +109,7 @@ func TestAMigrationFollowsNewAndDeletedVhosts(t *testing.T) {
 	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/brief", "", 201)
 	s.await("the new vhost", func(m httpapi.Migration) bool { return slices.Contains(m.Vhosts, "brief") })
 	bt.Request(t, s.old, bt.Guest, "DELETE", "vhosts/brief", "", 204)
+	s.request("drain")
 	s.request("finish")
 	if done := s.awaitStep(httpapi.StepDone); !strings.Contains(strings.Join(done.Warnings, "\n"), "'brief' left") {
 		t.Errorf("the warnings are %q, want one about the deleted vhost", done.Warnings)
@@ -119,6 +121,7 @@ func TestASecondMigrationDoesNotCopyTheLockOut(t *testing.T) {
 	s := startSides(t)
 	addOldUser(s, "shop", "p", "")
 	s.start()
+	s.request("drain")
 	s.request("finish")
 	s.awaitStep(httpapi.StepDone)
 	bt.Request(t, s.old, bt.Guest, "DELETE", "user-limits/guest/max-connections", "", 204)
@@ -126,4 +129,12 @@ func TestASecondMigrationDoesNotCopyTheLockOut(t *testing.T) {
 	if limits := bt.Request(t, s.here, bt.Guest, "GET", "user-limits", "", 200); strings.Contains(limits, "shop") {
 		t.Errorf("this cluster has the limits %s, want none", limits)
 	}
+}
+
+func TestOneEmptyListOfClientsDoesNotAllowTheFinish(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	s.source.QuietMillis = 600_000
+	s.start()
+	bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409)
 }
