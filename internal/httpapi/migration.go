@@ -47,10 +47,12 @@ const (
 type Migration struct {
 	OldBroker OldBroker `json:"old_broker"`
 	Vhosts    []string  `json:"vhosts"`
-	Ordered   []string  `json:"ordered,omitempty"`
-	Owner     string    `json:"owner"` // the administrator whose rights the migration has
-	Node      string    `json:"node"`  // the broker that runs the migration; "" if none
-	Started   time.Time `json:"started"`
+	// SomeVhosts is set if Vhosts is a selection, so that the old broker may have other vhosts.
+	SomeVhosts bool      `json:"some_vhosts,omitempty"`
+	Ordered    []string  `json:"ordered,omitempty"`
+	Owner      string    `json:"owner"` // the administrator whose rights the migration has
+	Node       string    `json:"node"`  // the broker that runs the migration; "" if none
+	Started    time.Time `json:"started"`
 
 	Step      string    `json:"step"`
 	StepSince time.Time `json:"step_since"`

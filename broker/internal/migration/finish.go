@@ -83,7 +83,7 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 // close ends the migration, and erases the secrets.
 func (d *driver) close(ctx context.Context, r *record) error {
 	r.moveTo(position{Step: httpapi.StepDone, Back: r.Back})
-	r.Source = httpapi.MigrationSource{Ordered: r.Source.Ordered}
+	r.Source = httpapi.MigrationSource{Vhosts: r.Source.Vhosts, Ordered: r.Source.Ordered}
 	notes := make(map[string]string)
 	d.metadata.View(func(s *topology.State) {
 		for name := range s.MigrationValues() {

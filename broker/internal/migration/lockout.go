@@ -54,7 +54,7 @@ func (d *driver) lockOut(ctx context.Context, r *record) error {
 	default:
 		return fmt.Errorf("locking the clients out of the old broker: %w", err)
 	}
-	return d.remark(ctx, "clients can still connect to the old broker, so switch it off soon: "+reason)
+	return d.remark(ctx, "clients can still connect to the old broker: "+reason)
 }
 
 func (s *session) setLimitsToZero(ctx context.Context) error {

@@ -31,7 +31,7 @@ const (
 // record is the state of a migration. Its JSON is a stored format: its fields must keep their JSON
 // names.
 type record struct {
-	// Source holds passwords. When the migration is done, only its field Ordered remains.
+	// Source holds passwords. When the migration is done, only its fields Vhosts and Ordered remain.
 	Source httpapi.MigrationSource `json:"source"`
 	// Renewals counts the changes of the credentials.
 	Renewals  int               `json:"renewals,omitempty"`

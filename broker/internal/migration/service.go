@@ -141,7 +141,8 @@ func (m *Service) Status(ctx context.Context) (httpapi.Migration, error) {
 		return httpapi.Migration{}, errNoMigration
 	}
 	status := httpapi.Migration{
-		OldBroker: r.OldBroker, Vhosts: r.Vhosts, Ordered: r.Source.Ordered, Owner: r.stored.Owner, Node: node, Started: r.Started,
+		OldBroker: r.OldBroker, Vhosts: r.Vhosts, SomeVhosts: len(r.Source.Vhosts) > 0, Ordered: r.Source.Ordered,
+		Owner: r.stored.Owner, Node: node, Started: r.Started,
 		Step: r.Step, StepSince: r.StepSince, Back: r.Back, DrainRequested: r.DrainRequested, Warnings: r.Remarks,
 		Made: r.Made, LeftOut: r.LeftOut, MoreLeftOut: r.MoreLeftOut, ClientCount: unknownClients,
 	}

@@ -93,6 +93,8 @@ func (m migrationView) next() string {
 		return "nothing; the old broker stays in use"
 	case m.Step == httpapi.StepDone && m.OldBroker.URI == "":
 		return "let your consumers empty the old broker; only definitions were copied"
+	case m.Step == httpapi.StepDone && m.SomeVhosts:
+		return "keep the old broker running if it has other vhosts; only the selected vhosts were migrated"
 	case m.Step == httpapi.StepDone:
 		return "switch the old broker off, unless it still holds something that was not migrated"
 	case m.Step == httpapi.StepReady:

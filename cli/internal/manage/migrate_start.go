@@ -30,7 +30,11 @@ func oldBrokerURLs(c *cli.Context) (urls []*url.URL, err error) {
 	if !c.IsSet("from-api") || c.String("from-api") == httpapi.NoAPI {
 		return urls, nil
 	}
-	management, err := parseURLs("from-api", c.String("from-api"), "https", "http")
+	address := c.String("from-api")
+	if before, page, found := strings.Cut(address, "/#/"); found && !strings.Contains(page, "@") {
+		address = before // The URL was copied from a browser that showed the management UI.
+	}
+	management, err := parseURLs("from-api", address, "https", "http")
 	if len(management) > 1 {
 		return nil, exit.Usagef("--from-api takes one URL")
 	}
@@ -140,7 +144,7 @@ func dryRun(c *cli.Context) error {
 		return cmp.Or(err, errBlocked())
 	}
 	if !c.Bool("json") {
-		ui.Say(c, "This dry run has changed nothing. To start, omit --dry-run and give --to.")
+		ui.Say(c, "This dry run has changed nothing. To start, omit --dry-run, and name the cluster with --to.")
 	}
 	return nil
 }
@@ -175,9 +179,14 @@ func startMigration(c *cli.Context, m *httpapi.Migration) error {
 // isFinishedAlready reports whether m has done, or is just finishing, all that the flags ask for.
 // Then typing the command again must not start a second migration.
 func isFinishedAlready(c *cli.Context, m *httpapi.Migration) bool {
-	isNew := func(vhost string) bool { return !slices.Contains(m.Vhosts, vhost) }
+	isNewVhost := func(vhost string) bool { return !slices.Contains(m.Vhosts, vhost) }
+	isNewQueue := func(name string) bool {
+		return !slices.ContainsFunc(m.Queues, func(q httpapi.MigrationQueue) bool { return q.Name == name })
+	}
+	asksForMore := slices.ContainsFunc(c.StringSlice("vhost"), isNewVhost) || slices.ContainsFunc(c.StringSlice("queue"), isNewQueue) ||
+		m.SomeVhosts && !c.IsSet("vhost") || m.OldBroker.URI == "" && c.IsSet("from")
 	ended := m.Step == httpapi.StepFinish || m.Step == httpapi.StepDone && !m.Back
-	return ended && isSameOldBroker(c, m) && !slices.ContainsFunc(c.StringSlice("vhost"), isNew)
+	return ended && isSameOldBroker(c, m) && !asksForMore
 }
 
 // approveStart prints the report. It returns nil if nothing blocks the migration, and if the user

@@ -138,3 +138,21 @@ func TestMigrateLeadsFromADryRunToTheFinish(t *testing.T) {
 	}
 	clitest.Shell{URL: newURL}.Run(t, "", "get", "orders", "--count", "4").WantMessages(t, "a\nb\nc\n")
 }
+
+func TestMigrateStartsAnewForMoreThanWasFinished(t *testing.T) {
+	oldURL, oldAPI := clitest.StartBroker(t)
+	_, newAPI := clitest.StartBroker(t)
+	clitest.Shell{URL: oldURL}.Run(t, "a\n", "publish", "--declare", "orders").Want(t, exit.OK)
+	run := func(more ...string) clitest.Result {
+		return clitest.Run(t, "", append([]string{"migrate", "--to", newAPI}, more...)...)
+	}
+	// The URL is that of a page of the management UI.
+	api := []string{"--from-api", oldAPI + "/#/queues", "--quiet-time", "200ms", "--yes"}
+	run(api...).Want(t, exit.OK)
+	wantPrinted(t, run("--finish"), "only definitions")
+
+	api = append(api, "--from", oldURL)
+	wantPrinted(t, run(append(api, "--vhost", "/")...), "ready to finish", "1 moved")
+	wantPrinted(t, run("--finish"), "keep the old broker running")
+	run(api...).Want(t, exit.Failure, "blocker") // The finish has locked the vhost.
+}
