@@ -34,6 +34,7 @@ func withCopier(s *session, fn func(*copier.Copier) error) error {
 	defer old.Close()
 	c := s.copying
 	c.Logger, c.Owner, c.Vhosts = s.logger, s.attempt.Owner, s.source.Vhosts
+	c.OldPassword = old.PasswordOf(c.Owner)
 	c.Read = func(ctx context.Context) (copier.Export, error) {
 		text, _, err := old.Definitions(ctx) // The lists of queues, exchanges and bindings are never unread.
 		return copier.Export{JSON: text, Live: old.HasAPI(), LimitsDeliveries: oldbroker.IsRabbitMQ(s.oldBroker, 4, 0)}, err

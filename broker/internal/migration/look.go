@@ -23,6 +23,7 @@ func look(ctx context.Context, s *session) (httpapi.MigrationReport, error) {
 func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.Preview, error) {
 	c := s.copying
 	c.Logger, c.Owner, c.Vhosts = s.logger, s.attempt.Owner, s.source.Vhosts
+	c.OldPassword = s.old.PasswordOf(c.Owner)
 	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
 	result, err := copier.New(c).Preview(ctx)
 	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack}, err

@@ -4,11 +4,14 @@ import (
 	"crypto/tls"
 	"io"
 	"log"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rabbitmq/amqp091-go"
@@ -98,6 +101,38 @@ func TestLookTrustsTheAuthorityOfTheURI(t *testing.T) {
 	defer proxy.Close()
 	s.source.API = proxy.URL
 	s.expectLookToFail("cacertfile")
-	s.source.URIs[0] += "?cacertfile=" + url.QueryEscape(authority.CAFile)
+	query := "?cacertfile=" + url.QueryEscape(authority.CAFile)
+	s.source.API += query
 	s.expectReport(3)
+	s.source.API, s.source.URIs[0] = proxy.URL, s.source.URIs[0]+query
+	s.expectReport(3)
+}
+
+func TestLookAcceptsTheSamePasswordWithAnotherSalt(t *testing.T) {
+	s := sidesToLookAt(t)
+	bt.Request(t, s.old, bt.Guest, "PUT", "users/guest", `{"password":"guest","tags":"administrator"}`, 204)
+	s.expectReport(3)
+	bt.Request(t, s.old, bt.Guest, "PUT", "users/guest", `{"password":"other","tags":"administrator"}`, 204)
+	s.source.URIs[0] = strings.Replace(s.source.URIs[0], ":guest@", ":other@", 1)
+	s.source.API = strings.Replace(s.source.API, ":guest@", ":other@", 1)
+	s.expectReport(3, "user-definitions")
+}
+
+func TestLookTriesADeadNodeOnceAndWarnsOfOtherVhosts(t *testing.T) {
+	s := sidesToLookAt(t)
+	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/shop", "", 201)
+	dead := httptest.NewUnstartedServer(nil)
+	var tries atomic.Int32
+	dead.Config.ConnState = func(conn net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			tries.Add(1)
+			_ = conn.Close()
+		}
+	}
+	dead.Start()
+	defer dead.Close()
+	s.source.URIs = []string{"amqp://" + dead.Listener.Addr().String() + "/shop", s.source.URIs[0]}
+	if s.expectReport(3, "all-vhosts"); tries.Load() != 1 {
+		t.Errorf("the look has tried the dead node %d times, want once", tries.Load())
+	}
 }

@@ -10,12 +10,14 @@ import (
 
 // protectOwner removes everything that would change the owner's login or rights. A new password would lock
 // the administrator out of the migration, and narrower rights would stop the bridges.
-func protectOwner(d *definitions.File, s *topology.State, owner string) {
+func protectOwner(d *definitions.File, s *topology.State, owner, oldPassword string) {
 	drop(&d.Users, func(u *definitions.User, at definitions.Position) bool {
 		if u.Name != owner {
 			return false
 		}
-		if here := s.User(owner); here != nil && !sameLogin(here, &u.User) {
+		here := s.User(owner)
+		// Each broker salts a password in its own way, so different hashes prove nothing.
+		if here != nil && !sameLogin(here, &u.User) && (!s.VerifyPassword(owner, oldPassword) || !slices.Equal(here.Tags, u.Tags)) {
 			d.LeftOut = append(d.LeftOut, at.LeftOut("password and tags", "this user runs the migration, so its password, tags and permissions in this cluster stay"))
 		}
 		return true

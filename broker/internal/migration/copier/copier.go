@@ -31,6 +31,8 @@ type Config struct {
 	Logger      *slog.Logger
 	// Owner is the administrator who runs the migration.
 	Owner string
+	// OldPassword is the password of the old broker's user with the owner's name, or "" if it is unknown.
+	OldPassword string
 	// Vhosts selects the vhosts to copy. An empty list selects all.
 	Vhosts []string
 	// Read returns the old broker's current definitions.
@@ -125,7 +127,7 @@ func (c *Copier) read(ctx context.Context) (*adapted, error) {
 	}
 	old := adapt(file, c.config.Vhosts)
 	old.live, old.limitsDeliveries = export.Live, export.LimitsDeliveries
-	c.config.Metadata.View(func(s *topology.State) { protectOwner(file, s, c.config.Owner) })
+	c.config.Metadata.View(func(s *topology.State) { protectOwner(file, s, c.config.Owner, c.config.OldPassword) })
 	return old, nil
 }
 

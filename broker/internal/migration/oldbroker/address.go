@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
 // The hosted services that need special handling.
@@ -19,6 +21,7 @@ const (
 type apiAddress struct {
 	base           string // the URL up to "/api/", without a login and without a final slash
 	user, password string
+	tls            *links.Remote // holds the TLS options of the URL's query; nil without a query
 }
 
 // serviceOf returns the hosted service that a host name belongs to, or "".
@@ -57,7 +60,7 @@ func parseAPI(text string) (apiAddress, error) {
 	// An @ after the host means that a special character has cut the password short.
 	end := strings.IndexAny(rest, "/?#")
 	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" || u.RawQuery != "" || end >= 0 && strings.Contains(rest[end:], "@") {
+	if err != nil || u.Hostname() == "" || u.RawQuery != "" && scheme != "https" || end >= 0 && strings.Contains(rest[end:], "@") {
 		return apiAddress{}, errors.New("expected http://USER:PASSWORD@HOST:PORT/PREFIX, with special characters percent-encoded")
 	}
 	if n, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && (err != nil || n == 0) {
@@ -66,6 +69,13 @@ func parseAPI(text string) (apiAddress, error) {
 	prefix := strings.TrimSuffix(strings.TrimRight(u.EscapedPath(), "/"), "/api")
 	address := apiAddress{base: scheme + "://" + u.Host + prefix, user: u.User.Username()}
 	address.password, _ = u.User.Password()
+	if u.RawQuery != "" {
+		options, err := links.ParseRemote("amqps://" + u.Host + "?" + u.RawQuery)
+		if err != nil {
+			return apiAddress{}, err
+		}
+		address.tls = &options
+	}
 	return address, nil
 }
 

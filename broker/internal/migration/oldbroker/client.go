@@ -49,7 +49,8 @@ type Config struct {
 type Client struct {
 	config  Config
 	remotes []links.Remote
-	given   sections // the definitions from the config; nil if the client has the management API
+	dialed  atomic.Int32 // the index of the remote that accepted the last connection
+	given   sections     // the definitions from the config; nil if the client has the management API
 
 	apis      []apiAddress // the addresses to try; empty with AMQP alone
 	preferred atomic.Int32 // the index of the address that answered last
@@ -119,6 +120,18 @@ func (c *Client) amqpUser() string {
 	return user
 }
 
+// PasswordOf returns a user's password if the client logs in as that user, and else "".
+func (c *Client) PasswordOf(user string) string {
+	if c.HasAMQP() && c.amqpUser() == user {
+		_, password := c.remotes[0].Login()
+		return password
+	}
+	if c.HasAPI() && c.api().user == user {
+		return c.api().password
+	}
+	return ""
+}
+
 // Vhosts returns the selected vhosts, sorted. It fails if a selected vhost does not exist.
 func (c *Client) Vhosts(ctx context.Context) ([]string, error) {
 	objects := c.given["vhosts"]
@@ -147,12 +160,17 @@ func (c *Client) selects(vhost string) bool {
 	return len(c.config.Vhosts) == 0 || slices.Contains(c.config.Vhosts, vhost)
 }
 
-// dial connects to a vhost at the first node that answers.
+// dial connects to a vhost at the first node that answers. It begins with the node that answered last,
+// because a silent node would cost a timeout for each vhost.
 func (c *Client) dial(ctx context.Context, vhost string) (*links.End, error) {
 	var failures []string
-	for _, remote := range c.remotes {
+	first := int(c.dialed.Load())
+	for i := range c.remotes {
+		next := (first + i) % len(c.remotes)
+		remote := c.remotes[next]
 		end, err := remote.Dial(ctx, vhost, ConnectionPrefix+" (look)")
 		if err == nil {
+			c.dialed.Store(int32(next))
 			return end, nil
 		}
 		if ctx.Err() != nil {

@@ -41,6 +41,8 @@ func (c *Client) whoami(ctx context.Context) (*account, error) {
 		return nil, fmt.Errorf("%v: check the user and the password, and that the user has a tag such as administrator", err)
 	case hasStatus(err, http.StatusNotFound):
 		return nil, fmt.Errorf("%v: check the URL of the management API, and its path prefix", err)
+	case err != nil && c.config.API == "":
+		return nil, fmt.Errorf("the old broker's management API, at its usual address (--from-api gives another): %w", err)
 	case err != nil:
 		return nil, err
 	}

@@ -41,6 +41,8 @@ type survey struct {
 	me     *account // nil with AMQP alone
 	user   string   // the AMQP user
 	vhosts []string
+	// uriVhost is the vhost that the first AMQP URI names, or "".
+	uriVhost string
 
 	greeting       greeting // nil if no AMQP connection succeeded
 	amqpFailure    error    // why the old broker refused AMQP altogether
@@ -112,6 +114,7 @@ func (c *Client) tryAMQP(ctx context.Context, s *survey) {
 	if !c.HasAMQP() {
 		return
 	}
+	s.uriVhost = c.remotes[0].Vhost()
 	for _, vhost := range s.vhosts {
 		switch g, err := c.greet(ctx, vhost); {
 		case err == nil:

@@ -2,6 +2,7 @@ package oldbroker
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 )
@@ -25,6 +26,10 @@ func (s *survey) checkAccess(f *findings) {
 	if name := s.greeting.text("cluster_name"); name != "" && s.old.ClusterName != "" && name != s.old.ClusterName {
 		f.add(blocker, "two-brokers", fmt.Sprintf("The AMQP URI leads to the cluster '%s', but the management API belongs to '%s'.", name, s.old.ClusterName),
 			"Give the management API of the same cluster with --from-api.")
+	}
+	if s.uriVhost != "" && len(s.vhosts) > 1 && len(s.config.Vhosts) == 0 {
+		f.add(warning, "all-vhosts", fmt.Sprintf("The URI names the vhost '%s', but all %d vhosts come along.", s.uriVhost, len(s.vhosts)),
+			"To migrate only some vhosts, select them with --vhost.")
 	}
 	var narrow []string
 	for _, p := range s.definitions["permissions"] {
@@ -101,7 +106,7 @@ func (s *survey) checkClients(f *findings) {
 	for _, permission := range s.definitions["permissions"] {
 		permitted[permission.Get("user").Str] = true
 	}
-	var foreign, certified, unknown, internal []string
+	var foreign, certified, guests, unknown, internal []string
 	for _, client := range s.clients {
 		switch {
 		case client.Internal:
@@ -111,6 +116,8 @@ func (s *survey) checkClients(f *findings) {
 			foreign = append(foreign, client.Protocol+": "+client.String())
 		case client.Mechanism == "EXTERNAL":
 			certified = append(certified, client.String())
+		case client.User == "guest" && client.Host != "localhost" && !net.ParseIP(client.Host).IsLoopback():
+			guests = append(guests, client.String())
 		}
 		if len(users) > 0 && !users[client.User] {
 			unknown = append(unknown, client.User)
@@ -125,6 +132,8 @@ func (s *survey) checkClients(f *findings) {
 		"Change them to AMQP 0-9-1. Or keep the old broker for them, and connect it with a shovel.")
 	f.about(distinct(certified), warning, "certificate-logins", "These clients log in with a certificate alone (EXTERNAL). MirrorMQ needs a password.",
 		"Give each client a user and a password before it moves.")
+	f.about(distinct(guests), warning, "remote-guest", "These clients log in as guest from another host. By default, MirrorMQ accepts guest only over loopback.",
+		"Give each client a user of its own before it moves, or start the brokers with --remote-guest.")
 	f.about(distinct(unknown), leftOut, "external-users", "The old broker stores no password for these users. They may come from LDAP or OAuth.",
 		"Create them in this cluster with passwords of their own, before their clients move.")
 	f.about(distinct(internal), note, "internal-clients", "The old broker's own shovels and federation links count as clients, so the drain doesn't begin by itself.",
@@ -139,7 +148,10 @@ func (s *survey) checkVersion(f *findings) {
 	case IsRabbitMQ(s.old, 4, 3):
 		f.add(note, "version", "From 4.3 on, RabbitMQ refuses non-durable shared queues, and a passive declare needs a permission for the queue.",
 			"Declare new queues as durable until the finish, so that the old broker accepts them too.")
-	case IsRabbitMQ(s.old, 3, 8) && !IsRabbitMQ(s.old, 4, 0):
+		f.about(s.bridged(func(q *Queue) bool { return q.Type == "quorum" && s.limitsDeliveries(q) }), warning, "nacks",
+			"From 4.3 on, RabbitMQ doesn't count a nack towards the delivery limit of these queues. MirrorMQ does.",
+			"If consumers retry with nack, raise the limit in this cluster before they move.")
+	case IsRabbitMQ(s.old, 3, 8):
 		f.add(note, "version", "The old broker closes a channel that holds a message for too long, by default 30 minutes. MirrorMQ has no such timeout.",
 			"Don't let an alarm of this cluster last that long. The held messages would come again, marked as redelivered.")
 	case IsRabbitMQ(s.old, 1, 0) && !IsRabbitMQ(s.old, 3, 8):

@@ -144,11 +144,9 @@ func (s *survey) checkQueueSettings(f *findings) {
 		"These queues drop their oldest messages when they are full. The messages of both sides together can exceed the limit.",
 		"Move the consumers before the publishers, or raise the limit in this cluster.")
 	f.about(s.bridged(func(q *Queue) bool { return isLimited(q) && !dropsHead(q) }), note, "full-queues",
-		"These queues refuse messages when they are full. The drain then waits.", "Keep a consumer on each of them in this cluster.")
-	f.about(s.bridged(func(q *Queue) bool {
-		limit := q.Setting("delivery-limit")
-		return limit != nil && !strings.HasPrefix(fmt.Sprint(limit), "-") || limit == nil && q.Type == "quorum" && IsRabbitMQ(s.old, 4, 0)
-	}), note, "delivery-limits", "These queues have a delivery limit. From RabbitMQ 4.0 on, the default is 20. Each lost connection of the migration counts as a delivery.",
+		"These queues refuse messages when they are full. The old broker's messages still come, and can fill such a queue beyond its limit.",
+		"Move the consumers before the publishers, or this cluster may refuse new messages.")
+	f.about(s.bridged(s.limitsDeliveries), note, "delivery-limits", "These queues have a delivery limit. From RabbitMQ 4.0 on, the default is 20. Each lost connection of the migration counts as a delivery.",
 		"Keep the network between both sides stable, and give the queues a dead-letter exchange.")
 	f.about(s.bridged(func(q *Queue) bool { return q.Setting("message-ttl") != nil }), note, "ttl",
 		"A message's TTL begins anew when the message passes. That also holds for the property expiration.",
@@ -160,4 +158,12 @@ func (s *survey) checkQueueSettings(f *findings) {
 	f.about(s.bridged(func(q *Queue) bool {
 		return slices.Contains([]string{"down", "crashed", "stopped", "minority", "closed", "paused"}, q.State)
 	}), warning, "queues-down", "These queues don't deliver at present, so their messages can't come.", "Start the old broker's missing nodes, or repair the queues.")
+}
+
+// limitsDeliveries reports whether a queue has a delivery limit at the old broker.
+func (s *survey) limitsDeliveries(q *Queue) bool {
+	if limit := q.Setting("delivery-limit"); limit != nil {
+		return !strings.HasPrefix(fmt.Sprint(limit), "-")
+	}
+	return q.Type == "quorum" && IsRabbitMQ(s.old, 4, 0)
 }

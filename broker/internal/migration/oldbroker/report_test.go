@@ -77,8 +77,8 @@ func TestReportOnRabbitMQ3WithPlugins(t *testing.T) {
 func TestReportOnRabbitMQ4(t *testing.T) {
 	queues := answers{"queues": `[{"name":"a","type":"quorum","messages_ready":0},{"name":"b","messages_ready":0},
 		{"name":"c","type":"quorum","messages_ready":0,"arguments":{"x-delivery-limit":-1}}]`}
-	expectFindings(t, surveyOf(t, played("4.2.5", queues)).report(), "note delivery-limits: a")
-	expectFindings(t, surveyOf(t, played("4.3.0-rc.1", queues)).report(), "note version", "note delivery-limits: a")
+	expectFindings(t, surveyOf(t, played("4.2.5", queues)).report(), "note version", "note delivery-limits: a")
+	expectFindings(t, surveyOf(t, played("4.3.0-rc.1", queues)).report(), "warning nacks: a", "note version", "note delivery-limits: a")
 }
 
 func TestReportOnLavinMQ(t *testing.T) {
@@ -107,7 +107,7 @@ func TestReportOnASharedPlanOfCloudAMQP(t *testing.T) {
 	})
 	s.old.Service = cloudAMQP
 	expectFindings(t, s.report(), "unread lists: users, permissions, topic permissions, global parameters, consumers", "unread connections",
-		"warning lock-out", "note temporary-queues: own", "note service")
+		"warning lock-out", "note temporary-queues: own", "note version", "note service")
 	const path = "[queues.#.arguments.x-queue-type,exchanges.#.name,bindings.#.source,policies.#.name,parameters.#.name,parameters.0.value.apply-to]"
 	const want = `[["quorum"],["x"],["amq.topic"],["p"],["cap","limits"],"queues"]`
 	if got := gjson.GetBytes(s.definitions.encode(), path).Raw; got != want {
@@ -128,8 +128,15 @@ func TestReportNamesTheVhostsThatAMonitoringUserCannotRead(t *testing.T) {
 		"exchanges/%2F": `[]`, "bindings/%2F": `[]`, "queues/%2F": `[{"vhost":"/","name":"q","messages_ready":3}]`,
 	})).report()
 	expectFindings(t, report, "unread vhosts: closed",
-		"unread lists: users, permissions, topic permissions, global parameters, policies, parameters, operator policies, consumers", "warning lock-out")
+		"unread lists: users, permissions, topic permissions, global parameters, policies, parameters, operator policies, consumers", "warning lock-out", "note version")
 	if report.Comes.Messages != 3 {
 		t.Errorf("the report has %d messages, want 3", report.Comes.Messages)
 	}
+}
+
+func TestReportNamesTheGuestsFromOtherHosts(t *testing.T) {
+	report := surveyOf(t, played("3.13.7", answers{
+		"connections": `[{"user":"guest","peer_host":"172.17.0.3"},{"user":"guest","peer_host":"::1"},{"user":"app","peer_host":"172.17.0.4"}]`,
+	})).report()
+	expectFindings(t, report, "warning remote-guest: guest (172.17.0.3)", "note version")
 }

@@ -11,10 +11,13 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
 const (
@@ -66,21 +69,24 @@ func (c *Client) prepareAPI() (err error) {
 	return nil
 }
 
-// dialTLS connects with the TLS options of the AMQP URI for the same host, or else of the first URI.
+// dialTLS connects with the TLS options of the API's URL. If that URL has none, it uses those of the AMQP
+// URI for the same host, or else of the first URI.
 func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	options := c.api().tls
+	if options == nil && c.HasAMQP() {
+		sameHost := slices.IndexFunc(c.remotes, func(remote links.Remote) bool {
+			name, _, _ := remote.Address()
+			return name == host
+		})
+		options = &c.remotes[max(sameHost, 0)]
+	}
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: connectTimeout}}
-	if c.HasAMQP() {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return nil, err
-		}
-		chosen := c.remotes[0]
-		for _, remote := range c.remotes {
-			if name, _, _ := remote.Address(); name == host {
-				chosen = remote
-			}
-		}
-		if dialer.Config, err = chosen.TLS(host); err != nil {
+	if options != nil {
+		if dialer.Config, err = options.TLS(host); err != nil {
 			return nil, err
 		}
 	}
@@ -177,7 +183,7 @@ func explainNetwork(err error) string {
 	case errors.As(err, &lookup):
 		return "looking up the host: " + lookup.Err
 	case errors.As(err, &untrusted):
-		return untrusted.Error() + ": name the certificate authority with cacertfile in the AMQP URI"
+		return untrusted.Error() + ": add ?cacertfile=PATH to the old broker's URL"
 	case errors.As(err, &notTLS):
 		return "the server does not speak TLS: check the port, and http:// or https://"
 	case errors.As(err, &network):
