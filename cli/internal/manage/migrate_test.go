@@ -146,7 +146,7 @@ func TestMigrateStartsAnewForMoreThanWasFinished(t *testing.T) {
 	run := func(more ...string) clitest.Result {
 		return clitest.Run(t, "", append([]string{"migrate", "--to", newAPI}, more...)...)
 	}
-	// The URL is that of a page of the management UI.
+	// The URL names a page of the management UI.
 	api := []string{"--from-api", oldAPI + "/#/queues", "--quiet-time", "200ms", "--yes"}
 	run(api...).Want(t, exit.OK)
 	wantPrinted(t, run("--finish"), "only definitions")
