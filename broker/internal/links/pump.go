@@ -54,10 +54,6 @@ type Pump struct {
 	// Until, if not nil, is a channel whose closing ends Run. The pump cancels its consumer and forwards
 	// the messages that it has received. Then Run returns nil, and may be called again.
 	Until <-chan struct{}
-	// CancelDelay, if not 0, makes the pump withhold its acks once Until is closed. It then cancels when
-	// its prefetch is full, or CancelDelay after its last ack. A quorum queue of RabbitMQ answers a cancel
-	// before the deliveries that recent acks have caused. It then counts those as failed deliveries.
-	CancelDelay time.Duration
 	// Rewrite, if not nil, may change a message before it is published. out starts as a copy of d, and
 	// shares its headers, which may be nil. If Rewrite returns false, the message is acked and dropped.
 	// Rewrite runs on a goroutine of the pump, one message at a time.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 const (
@@ -20,6 +21,8 @@ const (
 	// For singleFileTime after a refusal, the pump has only one message in flight. Otherwise a later
 	// message could overtake a refused one whenever a full queue gains a little room.
 	singleFileTime = 5 * time.Second
+	// cancelDelay is how long a source may take to deliver the messages that an ack has made room for.
+	cancelDelay = 500 * time.Millisecond
 )
 
 // message is a message on its way through a pump.
@@ -126,7 +129,7 @@ type transfer struct {
 	acks       []ack // not yet sent
 	settled    int   // the number of messages that t.acks covers
 
-	// These fields serve Pump.CancelDelay.
+	// These fields serve the method prepareCancel.
 	unacked  int // messages that were read from t.incoming, and whose acks are not sent
 	lastAck  time.Time
 	cancelAt <-chan time.Time // not nil while the acks are withheld
@@ -162,7 +165,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	if t.incoming, err = t.from.consume(t.credit); err != nil {
 		return atSource(err)
 	}
-	t.lastAck = time.Now() // A new consumer causes deliveries, as an ack does.
+	t.lastAck, t.cancelAt = time.Now(), nil // A new consumer causes deliveries, as an ack does.
 	t.attempt.Running(t.from.exactlyOnce())
 	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 {
 		if err = t.step(ctx); err == nil {
@@ -230,11 +233,7 @@ func (t *transfer) step(ctx context.Context) error {
 		t.unacked += len(batch)
 		return t.publish(batch)
 	case <-until:
-		if delay := t.CancelDelay - time.Since(t.lastAck); delay > 0 {
-			t.cancelAt = time.After(delay)
-		} else {
-			t.cancel()
-		}
+		t.prepareCancel()
 	case <-t.cancelAt:
 		t.cancel()
 	case <-t.aside.retry:
@@ -245,6 +244,19 @@ func (t *transfer) step(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	return nil
+}
+
+// prepareCancel ends the consumer once no delivery is on its way. A quorum queue of RabbitMQ answers a
+// cancel before the deliveries that recent acks have caused, and then counts those as failed. So the pump
+// withholds its acks, and cancels when its prefetch is full, or cancelDelay after its last ack.
+func (t *transfer) prepareCancel() {
+	delay := cancelDelay - time.Since(t.lastAck)
+	// A MirrorMQ sends its last delivery before it answers a cancel. From is nil for AMQP 1.0.
+	if delay <= 0 || t.From == nil || hasCapability(t.From.Connection.Properties, entry.IdentityCapability) {
+		t.cancel()
+	} else {
+		t.cancelAt = time.After(delay)
+	}
 }
 
 func (t *transfer) cancel() {
@@ -345,7 +357,7 @@ func (t *transfer) sendAcks() error {
 		return nil
 	}
 	if t.Limit > 0 && t.incoming != nil && t.Acked+t.settled+t.credit > t.Limit {
-		t.cancel()
+		t.prepareCancel()
 		return nil
 	}
 	if err := t.from.ack(t.acks); err != nil {

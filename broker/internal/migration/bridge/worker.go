@@ -83,9 +83,7 @@ func (w *worker) run(ctx, working context.Context, s *session, old *links.End) (
 	}
 	defer here.Close()
 	pump := w.newPump(ctx, s.config, old, here)
-	if w.direction == toHere {
-		pump.CancelDelay = s.config.Poll
-	} else {
+	if w.direction == toOld {
 		pump.From, pump.To = here, old
 		if err := openEntrance(s.old.end, w.queue.name); err != nil {
 			return err
