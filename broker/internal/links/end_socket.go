@@ -56,10 +56,11 @@ func (s *socket) Read(p []byte) (int, error) {
 		case <-s.closed:
 			return 0, net.ErrClosed
 		}
-		// This side chose to pause reading, so the pause must not count as missed heartbeats.
-		if timeout := time.Duration(s.readTimeout.Load()); timeout > 0 {
-			_ = s.SetReadDeadline(time.Now().Add(timeout))
-		}
+	}
+	// Only the peer's silence may count as missed heartbeats: neither the pause above, nor an alarm that
+	// blocks a write. amqp091-go can't renew the deadline while a write is blocked.
+	if timeout := time.Duration(s.readTimeout.Load()); timeout > 0 && s.in.Buffered() == 0 {
+		_ = s.Conn.SetReadDeadline(time.Now().Add(timeout)) // The read reports a closed socket.
 	}
 	n, err := s.in.Read(p)
 	if err != nil {
