@@ -97,6 +97,9 @@ func (t *transfer) settleAside(m *message) {
 // does not say which message, so the pump publishes one at a time until the refusal repeats.
 func (t *transfer) resume(refusal string) error {
 	_, _ = t.sortFlight() // The results are not needed: a returned message is republished, and then returned again.
+	if t.alone != nil {
+		t.alone.confirm = nil // The destination has not stored this message, so the next publish is no repeat.
+	}
 	adapted, err := t.to.reopen()
 	switch {
 	case adapted:
