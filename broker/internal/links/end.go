@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -44,6 +45,13 @@ type End struct {
 	socket       *socket
 	stop         func() bool // cancels socket.closeAfter
 	watchBlocked sync.Once
+	blocked      atomic.Value // holds the result of the method Blocked
+}
+
+// Blocked says why an alarm of the broker blocks the pumps that publish at this end, or returns "".
+func (e *End) Blocked() string {
+	reason, _ := e.blocked.Load().(string)
+	return reason
 }
 
 // Dial connects to one of the URIs, and tries them in random order. A URI without a host names this

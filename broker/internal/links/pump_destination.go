@@ -24,7 +24,7 @@ type publisher struct {
 }
 
 func (p *Pump) openDestination(a *Attempt) (*publisher, error) {
-	p.To.watchBlocked.Do(func() { go reportBlocked(a, p.To.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))) })
+	p.To.watchBlocked.Do(func() { go p.To.reportBlocked(a, p.To.Connection.NotifyBlocked(make(chan amqp.Blocking, 1))) })
 	to := &publisher{confirms: p.AckMode == OnConfirm, movesUserID: p.AckMode != OnConfirm && !p.TrustsUserID}
 	return to, to.open(p.To, min(p.prefetch(), maxWindow))
 }
@@ -67,15 +67,18 @@ func (p *publisher) reopen() (adapted bool, err error) {
 	return adapted, p.open(p.end, cap(p.returns))
 }
 
-// reportBlocked shows the destination's alarms in the link's status. It ends with the connection.
-func reportBlocked(a *Attempt, changes <-chan amqp.Blocking) {
+// reportBlocked shows the destination's alarms in End.Blocked and in the link's status. It ends with the
+// connection.
+func (e *End) reportBlocked(a *Attempt, changes <-chan amqp.Blocking) {
 	for change := range changes {
+		reason := ""
 		if change.Active {
-			a.waiting("the destination blocks publishers: " + change.Reason)
-		} else {
-			a.waiting("")
+			reason = "the destination blocks publishers: " + change.Reason
 		}
+		e.blocked.Store(reason)
+		a.waiting(reason)
 	}
+	e.blocked.Store("")
 }
 
 // publish uses a deferred confirmation for each message. The library's stream of confirmations is not

@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -105,6 +106,7 @@ func (q *queue) statusLocked() Status {
 	if w := q.mu.worker; w != nil {
 		passed, reason := w.part.Progress()
 		s.add(w.direction, passed)
+		reason = cmp.Or(w.old.Blocked(), reason) // The workers share that connection.
 		if s.InFlight = int(w.taken - passed); reason != "" {
 			s.Problem = reason
 		}

@@ -153,7 +153,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	}
 	working, stop := context.WithCancel(connected)
 	w := &worker{
-		queue: q, direction: to, onDemand: to == toHere && !q.mode.drains(), exclusive: exclusive,
+		queue: q, old: old, direction: to, onDemand: to == toHere && !q.mode.drains(), exclusive: exclusive,
 		part: s.config.Attempt.Part(s.config.Vhost, q.name), stop: stop, done: make(chan struct{}),
 	}
 	s.workers[w] = struct{}{}
@@ -161,7 +161,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	s.goroutines.Go(func() {
 		defer close(w.done)
 		defer stop()
-		w.err = w.run(connected, working, s, old)
+		w.err = w.run(connected, working, s)
 	})
 	return nil
 }

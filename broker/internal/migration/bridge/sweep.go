@@ -38,6 +38,10 @@ func (s *session) visit(connected context.Context, q *queue) {
 	if s.count(q, w, &now) {
 		wanted = now.wanted()
 	}
+	blocked := ""
+	if s.publisher != nil {
+		blocked = s.publisher.Blocked()
+	}
 	switch {
 	case w != nil:
 		if wanted != w.direction || wanted == toHere && w.onDemand == q.mode.drains() {
@@ -46,6 +50,8 @@ func (s *session) visit(connected context.Context, q *queue) {
 	case q.haltedAt > 0 && q.haltedAt == q.deliveryLimit():
 	case wanted == nowhere:
 		q.locked(func() { q.mu.pumpProblem = "" })
+	case wanted == toOld && blocked != "": // A worker could not even open its channel.
+		q.locked(func() { q.mu.pumpProblem = blocked })
 	case q.pumping.due():
 		q.haltedAt = 0
 		// A queue with a single active consumer refuses an exclusive one.

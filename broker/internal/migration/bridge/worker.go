@@ -29,6 +29,7 @@ var errStuck = errors.New("the destination refuses messages: its queue is full o
 // worker passes one queue's messages in one direction, until the sweep stops it or it fails.
 type worker struct {
 	queue     *queue
+	old       *links.End // the shared connection on which the worker consumes or publishes
 	direction direction
 	onDemand  bool // whether the worker waits for demand in this cluster
 	exclusive bool
@@ -64,7 +65,7 @@ func (w *worker) halt() {
 }
 
 // run returns soon after the context named working has ended. The end of ctx breaks the connections.
-func (w *worker) run(ctx, working context.Context, s *session, old *links.End) (err error) {
+func (w *worker) run(ctx, working context.Context, s *session) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			err = fmt.Errorf("internal error (%T): please report it with the broker's log", value)
@@ -77,14 +78,19 @@ func (w *worker) run(ctx, working context.Context, s *session, old *links.End) (
 	defer s.endTurn()
 	now := time.Now()
 	w.started.Store(&now)
-	here, err := s.config.DialHere(ctx)
+	// An alarm in this cluster may keep a halted worker from passing its last messages. Closing the
+	// connection gives them back to the old broker, and frees the queue for a worker in the other direction.
+	connected, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	defer context.AfterFunc(working, func() { time.AfterFunc(s.config.MaxPause, disconnect) })()
+	here, err := s.config.DialHere(connected)
 	if err != nil {
 		return err
 	}
 	defer here.Close()
-	pump := w.newPump(ctx, s.config, old, here)
+	pump := w.newPump(ctx, s.config, w.old, here)
 	if w.direction == toOld {
-		pump.From, pump.To = here, old
+		pump.From, pump.To = here, w.old
 		if err := openEntrance(s.old.end, w.queue.name); err != nil {
 			return err
 		}
