@@ -149,7 +149,7 @@ func (p *plan) planPolicies(d *File) error {
 			return problem
 		}
 		if problem := topology.CheckPolicy(&wanted); problem != "" {
-			return "Validation failed: " + problem
+			return "Validation failed: " + problem + when(p.options.SkipInvalid, d.successorsOf(&wanted))
 		}
 		if problem := topology.CheckName(wanted.Name); problem != "" {
 			return problem

@@ -20,6 +20,9 @@ var foreignQueueTypes = []string{"stream", "rabbit_mqtt_qos0_queue", "jms", "del
 // atomic groups, backreferences and possessive quantifiers.
 var foreignSyntax = regexp.MustCompile(`\(\?(<?[=!]|>)|\\[1-9]|[*+?]\+`)
 
+// droppingSettings lists the policy settings that make a queue drop messages.
+var droppingSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "delivery-limit"}
+
 const foreignPattern = "MirrorMQ does not support the syntax of its regular expression"
 
 // hasForeignPattern reports whether MirrorMQ refuses one of the patterns because of a missing feature.
@@ -48,7 +51,13 @@ func (d *File) RemoveUnsupported() {
 		}
 		return ""
 	})
-	remove(d, &d.Policies, func(p *topology.Policy) string { return when(hasForeignPattern(p.Pattern), foreignPattern) })
+	all := &File{Policies: slices.Clone(d.Policies)}
+	remove(d, &d.Policies, func(p *topology.Policy) string {
+		if !hasForeignPattern(p.Pattern) {
+			return ""
+		}
+		return foreignPattern + all.successorsOf(p)
+	})
 	d.RemoveSettings("MirrorMQ does not support the setting", (*topology.Policy).UnknownSettings)
 	remove(d, &d.Permissions, func(p *topology.Permission) string {
 		return when(hasForeignPattern(p.Configure, p.Write, p.Read), foreignPattern)
@@ -104,7 +113,7 @@ func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []str
 			d.LeftOut = append(d.LeftOut, one.At.LeftOut(settings, reason))
 		case d.OverridesAnother(&one.Is):
 			one.Is.Definition = amqp.Table{"queue-version": int64(2)} // A policy needs a setting, and this one has no effect.
-			d.LeftOut = append(d.LeftOut, one.At.LeftOut(settings, reason+"; the policy stays, because it overrides another one"))
+			d.LeftOut = append(d.LeftOut, one.At.LeftOut(settings, reason+"; the policy stays, because it may override another one"))
 		default:
 			d.LeftOut = append(d.LeftOut, one.At.LeftOut("", settings+": "+reason))
 			continue
@@ -114,13 +123,35 @@ func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []str
 	d.Policies = kept
 }
 
-// OverridesAnother reports whether p and a policy without a higher priority match the same queue of the file.
+// mayOverride reports whether p can take precedence over another policy, if both match a queue.
+func mayOverride(p, other *topology.Policy) bool {
+	return other.Vhost == p.Vhost && other.Name != p.Name && other.Operator == p.Operator && other.Priority <= p.Priority
+}
+
+// successorsOf names the policies that may drop the messages of p's queues once p is left out. The result
+// is a suffix for the reason, or "".
+func (d *File) successorsOf(p *topology.Policy) string {
+	var names []string
+	for _, other := range d.Policies {
+		drops := slices.ContainsFunc(droppingSettings, func(name string) bool { return other.Is.Definition[name] != nil })
+		if drops && mayOverride(p, &other.Is) {
+			names = append(names, "'"+other.Is.Name+"'")
+		}
+	}
+	return when(names != nil, "; its queues may lose messages to the TTLs or limits of these policies: "+strings.Join(names, ", "))
+}
+
+// OverridesAnother reports whether p may override another policy. A lower priority is enough, because
+// clients can declare queues that the file lacks. With equal priorities, both must match a queue of the file.
 func (d *File) OverridesAnother(p *topology.Policy) bool {
 	matched := d.QueuesOf(p)
 	return slices.ContainsFunc(d.Policies, func(other Defined[topology.Policy]) bool {
 		o := &other.Is
-		if o.Vhost != p.Vhost || o.Name == p.Name || o.Operator != p.Operator || o.Priority > p.Priority {
+		if !mayOverride(p, o) {
 			return false
+		}
+		if o.Priority < p.Priority {
+			return true
 		}
 		for name := range d.QueuesOf(o) {
 			if matched[name] {

@@ -17,6 +17,8 @@ const withUnsupported = `{
 "policies":[{"name":"mixed","vhost":"v","pattern":"^m","definition":{"max-length":5,"shards-per-node":2}},
   {"name":"plugin","vhost":"v","pattern":"^none","definition":{"shards-per-node":2}},
   {"name":"shield","vhost":"v","pattern":"^orders$","priority":9,"definition":{"shards-per-node":2}},
+  {"name":"later","vhost":"v","pattern":"^other","priority":9,"definition":{"shards-per-node":2}},
+  {"name":"behind","vhost":"v","pattern":"(?<!a)b","priority":9,"definition":{"max-length":99}},
   {"name":"short","vhost":"v","pattern":"^o","definition":{"message-ttl":1}}],
 "exchanges":[{"name":"later","vhost":"v","type":"x-delayed-message"},{"name":"shop","vhost":"v","type":"topic"}],
 "queues":[{"name":"events","vhost":"v","arguments":{"x-queue-type":"stream"}},{"name":"orders","vhost":"v"}],
@@ -32,8 +34,10 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 	done := bt.Decode[httpapi.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions?skip-unsupported=true", withUnsupported, 200))
 	want := []string{
 		"tracing of vhost 'v'", "default_queue_type of vhost 'v'", "user 'odd': ", "queue 'events' in 'v': MirrorMQ has no streams",
-		`exchange 'later' in 'v': MirrorMQ has no exchanges of type "x-delayed-message"`, "shards-per-node of policy 'mixed'",
-		"policy 'plugin' in 'v': shards-per-node", "shards-per-node of policy 'shield'", "permission 'app' in '/'", "patterns of topic permission 'app'",
+		`exchange 'later' in 'v': MirrorMQ has no exchanges of type "x-delayed-message"`, "policy 'behind' in 'v': MirrorMQ does not support the syntax of its regular expression; " +
+			"its queues may lose messages to the TTLs or limits of these policies: 'mixed', 'short'", "shards-per-node of policy 'mixed'",
+		"policy 'plugin' in 'v': shards-per-node", "shards-per-node of policy 'shield'", "shards-per-node of policy 'later'",
+		"permission 'app' in '/'", "patterns of topic permission 'app'",
 		"permission 'odd' in 'v': the user 'odd' is left out", "binding 'events' in 'v': the queue 'events'",
 		"binding 'orders' in 'v': the exchange 'later'", "binding 'later' in 'v': the exchange 'later'",
 	}
