@@ -21,6 +21,8 @@ const (
 	// syncRest is the pause after a round of copying, as a multiple of that round's duration. An export
 	// of thousands of queues would otherwise keep a core of the old broker busy.
 	syncRest = 3
+	// maxNotCopied limits the warnings about objects that are not copied.
+	maxNotCopied = 5
 )
 
 // withCopier calls fn with a copier for the session's old broker.
@@ -108,12 +110,13 @@ func syncOnce(ctx context.Context, s *session, c *copier.Copier) {
 		return
 	}
 	s.warn("sync", "")
-	switch len(refused) {
-	case 0:
-		s.warn("not copied", "")
-	case 1:
-		s.warn("not copied", "not copied: "+refused[0].String())
-	default:
-		s.warn("not copied", fmt.Sprintf("not copied: %s (and %d more)", refused[0], len(refused)-1))
+	for i := range maxNotCopied {
+		text := ""
+		if more := len(refused) - maxNotCopied; i == maxNotCopied-1 && more > 0 {
+			text = fmt.Sprintf("not copied: %s (and %d more)", refused[i], more)
+		} else if i < len(refused) {
+			text = "not copied: " + refused[i].String()
+		}
+		s.warn(fmt.Sprint("not copied ", i), text)
 	}
 }

@@ -180,3 +180,54 @@ func TestADeletedQueueStaysDeletedAfterARestart(t *testing.T) {
 	awaitDefinition(t, s.here, "queues/%2f/added", 200)
 	expectDefinitions(t, s.here, map[string]string{"queues/%2f/deleted": ""})
 }
+
+func TestSelectedVhostsBringNeitherLockOutsNorOtherPasswords(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	s.source.Vhosts = []string{"/"}
+	bt.Request(t, s.here, bt.Guest, "PUT", "users/taken", `{"password":"ours","tags":"management"}`, 201)
+	s.serveExport(map[string]string{"/api/definitions": `{"vhosts":[{"name":"/"}],
+"users":[{"name":"taken","password":"theirs","limits":{"max-channels":1}},{"name":"app","password":"p","limits":{"max-connections":0,"max-channels":9}},{"name":"stranger","password":"p"}],
+"permissions":[{"user":"taken","vhost":"/","configure":"","write":"","read":"a"},{"user":"app","vhost":"/","configure":"","write":"","read":""}],
+"parameters":[{"component":"vhost-limits","vhost":"/","name":"limits","value":{"max-connections":0,"max-queues":99}}]}`})
+	want := []string{"max-connections of user 'app'", "max-connections of vhost '/'", "password and tags of user 'taken'"}
+	if m := s.start(); !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
+		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
+	}
+	bt.Request(t, s.here, "taken:ours", "GET", "whoami", "", 200)
+	expectDefinitions(t, s.here, map[string]string{
+		"users/stranger": "", "permissions/%2f/taken": `"read":"a"`, "user-limits/app": `{"max-channels":9}`, "vhost-limits/%2f": `{"max-queues":99}`,
+	})
+}
+
+func TestChangesThatAreNotCopiedAreNamed(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
+	for _, user := range []string{"changed", "deleted", "revoked", "same"} {
+		bt.Request(t, s.old, bt.Guest, "PUT", "users/"+user, `{"password":"p","tags":""}`, 201)
+	}
+	for _, user := range []string{"revoked", "same"} {
+		bt.Request(t, s.old, bt.Guest, "PUT", "permissions/%2f/"+user, `{"configure":".*","write":".*","read":".*"}`, 201)
+	}
+	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/same", `{"pattern":"^none","definition":{"max-length":1}}`, 201)
+	old.Declare("q", nil)
+	here.Declare("q", nil)
+	here.Bind("q", "k", "amq.direct")
+	s.start()
+	bt.Request(t, s.old, bt.Guest, "PUT", "users/changed", `{"password":"new","tags":""}`, 204)
+	bt.Request(t, s.old, bt.Guest, "DELETE", "users/deleted", "", 204)
+	bt.Request(t, s.old, bt.Guest, "DELETE", "permissions/%2f/revoked", "", 204)
+	want := []string{"binding 'q'", "permission 'revoked'", "user 'changed'", "user 'deleted'"}
+	s.await("a warning for each difference", func(m httpapi.Migration) bool { return slices.EqualFunc(m.Warnings, want, strings.Contains) })
+
+	s.request("drain")
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish?force=true")
+	m := s.awaitStep(httpapi.StepDone)
+	for _, one := range want {
+		if !strings.Contains(strings.Join(m.LeftOut, "\n"), one) {
+			t.Errorf("the finish lists %q, want %s among them", m.LeftOut, one)
+		}
+	}
+}

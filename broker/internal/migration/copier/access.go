@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -27,17 +28,37 @@ func protectOwner(d *definitions.File, s *topology.State, owner, oldPassword str
 	drop(&d.Limits, func(l *definitions.Limits, _ definitions.Position) bool { return l.Of.User && l.Of.Name == owner })
 }
 
-// withoutLockOuts omits the limits that would close an existing user or vhost of this cluster. The finish
-// of an earlier migration leaves such limits at the old broker.
-func withoutLockOuts(all []definitions.Defined[definitions.Limits], s *topology.State) []definitions.Defined[definitions.Limits] {
-	return slices.DeleteFunc(slices.Clone(all), func(l definitions.Defined[definitions.Limits]) bool {
-		_, exists := s.Vhost(l.Is.Of.Name)
-		if l.Is.Of.User {
-			exists = s.User(l.Is.Of.Name) != nil
+// keepExistingUsers removes the users that this cluster has already, and their limits. Such a user may
+// serve vhosts that the migration has not selected.
+func keepExistingUsers(d *definitions.File, s *topology.State) {
+	d.Users, d.Limits, d.LeftOut = slices.Clone(d.Users), slices.Clone(d.Limits), slices.Clone(d.LeftOut)
+	drop(&d.Users, func(u *definitions.User, at definitions.Position) bool {
+		here := s.User(u.Name)
+		if here != nil && !sameLogin(here, &u.User) {
+			d.LeftOut = append(d.LeftOut, at.LeftOut("password and tags", "this cluster keeps its own user of that name, which gets the permissions"))
 		}
-		most := l.Is.Most["max-connections"]
-		return exists && most != nil && *most == 0
+		return here != nil
 	})
+	drop(&d.Limits, func(l *definitions.Limits, _ definitions.Position) bool { return l.Of.User && s.User(l.Of.Name) != nil })
+}
+
+// leaveOutLockOuts removes each connection limit of 0. The finish of a migration sets that limit at the old
+// broker, and a copy would lock the clients out of this cluster too.
+func leaveOutLockOuts(d *definitions.File) {
+	for _, l := range d.Limits {
+		if most := l.Is.Most[topology.MaxConnections]; most == nil || *most != 0 {
+			continue
+		}
+		delete(l.Is.Most, topology.MaxConnections)
+		kind := vhostKind
+		if l.Is.Of.User {
+			kind = userKind
+		}
+		d.LeftOut = append(d.LeftOut, httpapi.LeftOut{
+			Kind: kind, Name: l.Is.Of.Name, Setting: topology.MaxConnections,
+			Reason: "a limit of 0 would lock the clients out of this cluster; set it here if you want that",
+		})
+	}
 }
 
 func sameLogin(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }

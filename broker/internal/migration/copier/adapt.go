@@ -33,6 +33,7 @@ func adapt(d *definitions.File, vhosts []string) *adapted {
 	}
 	addMissingVhosts(d)
 	dropUncopied(d)
+	leaveOutLockOuts(d)
 	leaveOutAmazon(d)
 	d.RemoveUnsupported()
 	leaveOutMirroring(d)
@@ -126,7 +127,8 @@ func dropUncopied(d *definitions.File) {
 	})
 }
 
-// leaveOutAmazon removes the policies and the user that Amazon MQ adds to each of its brokers.
+// leaveOutAmazon removes the policies and the user that Amazon MQ adds to each of its brokers. A policy
+// that overrides another one stays.
 func leaveOutAmazon(d *definitions.File) {
 	leaveOut := func(managed bool, at definitions.Position, kind string) bool {
 		if managed {
@@ -134,8 +136,10 @@ func leaveOutAmazon(d *definitions.File) {
 		}
 		return managed
 	}
+	all := &definitions.File{Policies: slices.Clone(d.Policies), Queues: d.Queues}
 	drop(&d.Policies, func(p *topology.Policy, at definitions.Position) bool {
-		return leaveOut(strings.HasSuffix(p.Name, "_AWS_managed") || strings.HasPrefix(p.Name, "AWS-DEFAULT-POLICY-"), at, policyKind)
+		managed := strings.HasSuffix(p.Name, "_AWS_managed") || strings.HasPrefix(p.Name, "AWS-DEFAULT-POLICY-")
+		return leaveOut(managed && !all.OverridesAnother(p), at, policyKind)
 	})
 	drop(&d.Users, func(u *definitions.User, at definitions.Position) bool {
 		return leaveOut(strings.HasSuffix(u.Name, "-AWS-OWNED-DO-NOT-DELETE"), at, userKind)

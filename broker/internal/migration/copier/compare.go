@@ -7,7 +7,8 @@ import (
 )
 
 // changes lists the work of one round on one side.
-type changes struct{ add, unbind inventory }
+// doubted holds the bindings that the other side lacks. Those that it lacked before are in unbind too.
+type changes struct{ add, doubted, unbind inventory }
 
 // difference is the result of comparing both sides.
 type difference struct {
@@ -26,7 +27,7 @@ type difference struct {
 //	one side       shared   nothing, except that a binding is removed from that side too
 func compare(old, here inventory, live bool, known memory, missing map[fingerprint]bool) *difference {
 	d := &difference{
-		old: changes{inventory{}, inventory{}}, here: changes{inventory{}, inventory{}},
+		old: changes{inventory{}, inventory{}, inventory{}}, here: changes{inventory{}, inventory{}, inventory{}},
 		known: make(memory, len(known)), missing: make(map[fingerprint]bool),
 	}
 	for _, side := range []struct {
@@ -49,7 +50,10 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 				d.known[f] = was
 			case !side.other.canBind(b):
 				// The binding went with its queue or exchange. Forget it, so that it is copied if that object returns.
+			case side.has.hasAutoDeleteSource(b):
+				d.known[f] = was // The exchange would go with its last binding, and its publishers would fail.
 			default:
+				side.mine.doubted[o] = definition
 				// One list may be older than the other, so wait for a second round.
 				if d.known[f], d.missing[f] = shared, true; missing[f] {
 					side.mine.unbind[o] = definition

@@ -13,10 +13,12 @@ import (
 )
 
 // side builds an inventory. "x" is an exchange, "q" a queue, "b" the binding between them, and "u" a user.
+// "a" is the exchange with auto-delete.
 func side(objects string) inventory {
 	all := map[rune]any{
 		'v': &definitions.Vhost{Vhost: topology.Vhost{Name: "/"}}, 'u': &definitions.User{User: topology.User{Name: "u"}},
 		'x': &topology.Exchange{Vhost: "/", Name: "x"}, 'q': &topology.Queue{Vhost: "/", Name: "q"},
+		'a': &topology.Exchange{Vhost: "/", Name: "x", AutoDelete: true},
 		'b': &topology.Binding{Vhost: "/", Source: "x", Destination: "q"},
 	}
 	in := inventory{}
@@ -57,6 +59,7 @@ func TestCompareCopiesAdditionsAndUnbindings(t *testing.T) {
 		{name: "an unbinding seen twice, but not in a row", rounds: "xqb/xqb xq/xqb xqb/xqb xq/xqb"},
 		{name: "an unbinding at the old broker", rounds: "xqb/xqb xq/xqb xq/xqb", want: "here-binding"},
 		{name: "an unbinding here", rounds: "xqb/xqb xqb/xq xqb/xq", want: "old-binding"},
+		{name: "an unbinding from an auto-delete exchange", rounds: "aqb/aqb aq/aqb aq/aqb"},
 		{name: "a file shows no unbinding", rounds: "xqb/xqb xq/xqb xq/xqb", fromFile: true},
 	} {
 		var d *difference

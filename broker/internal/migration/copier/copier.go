@@ -24,7 +24,7 @@ import (
 // HelperPrefix begins the names of the queues and exchanges that a migration makes for itself.
 const HelperPrefix = "mirrormq.migration."
 
-// Config holds a Copier's dependencies. Preview and MakeLinks need neither Dial, Load nor Store.
+// Config holds a Copier's dependencies. Preview needs neither Dial, Load nor Store.
 type Config struct {
 	Metadata    *metadata.Store
 	Definitions *definitions.Store
@@ -107,12 +107,15 @@ func (c *Copier) Make(ctx context.Context) (Result, error) {
 	return result, c.store(ctx)
 }
 
-// MakeLinks imports the shovels, federation upstreams and federation policies. They start at once.
+// MakeLinks imports the shovels, federation upstreams and federation policies. They start at once. The
+// result's LeftOut also lists the differences between both sides, because Sync no longer reports them.
 func (c *Copier) MakeLinks(ctx context.Context) (httpapi.Imported, error) {
 	old, err := c.read(ctx)
 	if err != nil {
 		return httpapi.Imported{}, err
 	}
+	c.load()
+	old.links.LeftOut = c.differences(old, inventoryOf(old.file), c.here())
 	return c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, SkipInvalid: true})
 }
 
@@ -135,7 +138,10 @@ func (c *Copier) importAll(ctx context.Context, old *adapted, dryRun bool) (Resu
 	file := *old.file
 	var changed []string
 	c.config.Metadata.View(func(s *topology.State) {
-		changed, file.Limits = replacedUsers(&file, s), withoutLockOuts(file.Limits, s)
+		if len(c.config.Vhosts) > 0 {
+			keepExistingUsers(&file, s)
+		}
+		changed = replacedUsers(&file, s)
 		file.Permissions = slices.Concat(file.Permissions, ownerPermissions(&file, s, c.config.Owner))
 	})
 	done, err := c.importPart(ctx, &file, old, dryRun)

@@ -101,6 +101,11 @@ func (in inventory) canBind(b *topology.Binding) bool {
 	return hasExchange(b.Source) && in[queueNamed(b.Vhost, b.Destination)] != nil
 }
 
+func (in inventory) hasAutoDeleteSource(b *topology.Binding) bool {
+	x, _ := in[exchangeNamed(b.Vhost, b.Source)].(*topology.Exchange)
+	return x != nil && x.AutoDelete
+}
+
 func pick[T any](section []definitions.Defined[T], wanted inventory) []definitions.Defined[T] {
 	return slices.DeleteFunc(slices.Clone(section), func(one definitions.Defined[T]) bool { return wanted[objectOf(&one.Is)] == nil })
 }

@@ -60,6 +60,14 @@ func (m memory) encode() []byte {
 	return data
 }
 
+// load reads the stored memory, unless the Copier has one.
+func (c *Copier) load() {
+	if c.known == nil {
+		c.stored = c.config.Load()
+		c.known = decodeMemory(c.stored)
+	}
+}
+
 // store stores the memory if it has changed.
 func (c *Copier) store(ctx context.Context) error {
 	data := c.known.encode()

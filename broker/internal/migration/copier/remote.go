@@ -64,8 +64,9 @@ func inOrder(in inventory) []object {
 
 // changeOld copies additions and unbindings to the old broker. It also removes from d.here each unbinding
 // that the old broker does not confirm.
-func (c *Copier) changeOld(ctx context.Context, there inventory, d *difference) (failure error) {
+func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 	if c.config.Dial == nil {
+		clear(d.here.unbind)
 		return nil
 	}
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
@@ -86,16 +87,14 @@ func (c *Copier) changeOld(ctx context.Context, there inventory, d *difference) 
 	}
 	for _, o := range inOrder(d.old.unbind) {
 		b := d.old.unbind[o].(*topology.Binding)
-		if x, _ := there[exchangeNamed(b.Vhost, b.Source)].(*topology.Exchange); x != nil && x.AutoDelete {
-			continue // The old broker would delete the exchange with its last binding.
-		}
 		if try(o, "remove", func(ch *amqp091.Channel) error { return unbind(ch, b) }) {
 			delete(c.known, o.fingerprint()) // If a client binds again, that binding is new.
 		}
 	}
 	// While a queue's node is down, RabbitMQ may list the queue without its bindings. That is no unbinding.
-	for _, o := range inOrder(d.here.unbind) {
-		refusal, err := r.do(ctx, o.vhost, func(ch *amqp091.Channel) error { return probe(ch, d.here.unbind[o].(*topology.Binding)) })
+	// The first round probes too, so the second round's list is newer than a probe that has succeeded.
+	for _, o := range inOrder(d.here.doubted) {
+		refusal, err := r.do(ctx, o.vhost, func(ch *amqp091.Channel) error { return probe(ch, d.here.doubted[o].(*topology.Binding)) })
 		if refusal != nil || err != nil {
 			delete(d.here.unbind, o)
 			delete(c.missing, o.fingerprint())

@@ -30,27 +30,26 @@ func (c *Copier) refuse(o object, reason string) {
 // permissions and policies come only from the old broker. A change of an existing object is not copied,
 // and neither is a deletion. An unbinding is copied in the second round that sees it.
 //
-// Sync returns the objects that it can't copy at present, sorted. After an error, the next round goes on.
+// Sync returns the differences that it leaves, and the objects that it can't copy at present. After an
+// error, the next round goes on.
 // REQUIRES: Make has succeeded, on any broker.
 func (c *Copier) Sync(ctx context.Context) ([]httpapi.LeftOut, error) {
 	old, err := c.read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if c.known == nil {
-		c.stored = c.config.Load()
-		c.known = decodeMemory(c.stored)
-	}
-	there := inventoryOf(old.file)
-	d := compare(there, c.here(), old.live, c.known, c.missing)
+	c.load()
+	there, here := inventoryOf(old.file), c.here()
+	differences := c.differences(old, there, here)
+	d := compare(there, here, old.live, c.known, c.missing)
 	c.known, c.missing = d.known, d.missing
 	c.round++
 	maps.DeleteFunc(c.refused, func(_ fingerprint, r refusal) bool { return c.round-r.round >= retryRounds })
 	for _, work := range []inventory{d.here.add, d.old.add, d.old.unbind} {
 		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()].round != 0 })
 	}
-	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, there, d), c.unbindHere(ctx, d.here.unbind), c.store(ctx))
-	return c.notCopied(old.file.LeftOut), err
+	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind), c.store(ctx))
+	return append(differences, c.notCopied(old.file.LeftOut)...), err
 }
 
 // notCopied returns the refused objects, and those omissions that are new since the first round.
@@ -62,7 +61,7 @@ func (c *Copier) notCopied(omitted []httpapi.LeftOut) (list []httpapi.LeftOut) {
 		}
 	}
 	for _, one := range omitted {
-		if !c.listed[one] {
+		if !c.listed[one] && one.Setting != topology.MaxConnections { // The finish itself sets that limit.
 			list = append(list, one)
 		}
 	}
