@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"strings"
 	"sync"
 
@@ -72,12 +71,6 @@ func (c *counts) get(vhost, queue string) httpapi.MigrationCounts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.all[queueKey{vhost, queue}]
-}
-
-func (c *counts) snapshot() map[queueKey]httpapi.MigrationCounts {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return maps.Clone(c.mu.all)
 }
 
 // update changes the counts of a queue in memory. The driver stores them within Timing.Store.
