@@ -46,6 +46,7 @@ type queue struct {
 	counting   retry
 	pumping    retry
 	haltedAt   int64 // the delivery limit that halted the bridge, or 0
+	halts      int   // how often a delivery limit has halted the bridge
 	losses     int64 // the number of consecutive workers that failed before they passed a message
 	recent     direction
 	recentTime time.Time
@@ -77,6 +78,21 @@ func newQueue(name string, ordered bool, stored Counts) *queue {
 	q := &queue{name: name, ordered: ordered}
 	q.mu.status = Status{Queue: name, Counts: stored}
 	return q
+}
+
+// maxHalts is the number of halts after which a change of the mode no longer resumes a bridge. A client
+// that comes and goes changes the mode again and again, and each failed try uses up a delivery.
+const maxHalts = 3
+
+// setMode ends the pauses of a bridge if its mode changes.
+func (q *queue) setMode(mode Mode) {
+	if mode == q.mode {
+		return
+	}
+	q.mode, q.counting, q.pumping = mode, retry{}, retry{}
+	if q.halts < maxHalts {
+		q.haltedAt = 0
+	}
 }
 
 // locked runs f with the queue's mutex held.

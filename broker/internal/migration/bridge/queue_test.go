@@ -33,3 +33,22 @@ func TestTheStoredBoundStaysAheadOfTheFlaggedMessages(t *testing.T) {
 		t.Errorf("got the bound %d after the release, want the live count 10007", counts.Twice)
 	}
 }
+
+// Regression: each change between bridge and drain retried a message that can't pass, until the old
+// broker dropped the message at its delivery limit.
+func TestChangesOfTheModeResumeABridgeOnlyTwice(t *testing.T) {
+	q, resumed := newQueue("q", false, Counts{}), 0
+	for range 10 {
+		for _, mode := range []Mode{DrainForward, Forward} {
+			if q.haltedAt == 0 {
+				q.haltedAt, q.halts = 20, q.halts+1
+			}
+			if q.setMode(mode); q.haltedAt == 0 {
+				resumed++
+			}
+		}
+	}
+	if resumed != 2 {
+		t.Errorf("the bridge resumed %d times, want 2", resumed)
+	}
+}

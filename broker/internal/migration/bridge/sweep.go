@@ -16,9 +16,7 @@ const idlePolls = 5
 
 // visit counts a queue on both sides, and starts or stops its worker.
 func (s *session) visit(connected context.Context, q *queue) {
-	if mode := s.bridges.mode(); mode != q.mode {
-		q.mode, q.counting, q.pumping, q.haltedAt = mode, retry{}, retry{}, 0
-	}
+	q.setMode(s.bridges.mode())
 	w, wanted := q.worker(), nowhere
 	if q.record == nil {
 		if w != nil {
@@ -174,7 +172,7 @@ func (s *session) collect(w *worker) {
 	spent, limit := max(w.spent, q.losses), q.deliveryLimit()
 	switch {
 	case w.spent > 0 && limit > 0 && spent > 1 && 2*spent >= limit:
-		q.haltedAt = limit
+		q.haltedAt, q.halts = limit, q.halts+1
 		problem = fmt.Sprintf("the bridge has stopped, because a message has used %d of its %d deliveries: "+
 			"remove the cause, and then raise the queue's delivery limit on both sides. The cause: %s", spent, limit, problem)
 	case strings.Contains(problem, "in exclusive use"):
