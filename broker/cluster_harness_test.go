@@ -164,10 +164,14 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()
 	b := c.Brokers[by]
 	q := b.Metadata().Queue("/", name)
+	timedOut := false
 	c.Eventually("the brokers to pause their publishes", func() bool {
 		moved, err := b.Metadata().RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
-		if errors.Is(err, metadata.ErrNotNow) {
-			return false
+		// A relocation gives up after two seconds, which a busy machine can exceed. Its last step or its
+		// undoing may then still be pending.
+		timedOut = timedOut || errors.Is(err, context.DeadlineExceeded)
+		if errors.Is(err, metadata.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || timedOut && err == nil && len(moved) == 0 {
+			return b.Metadata().Queue("/", name).Group == to
 		}
 		if err != nil || len(moved) != 1 {
 			c.T.Fatalf("relocating queue %s from group %d to group %d failed: %v", name, q.Group, to, err)
