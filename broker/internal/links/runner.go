@@ -3,7 +3,6 @@ package links
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"regexp"
 	"runtime/debug"
@@ -144,7 +143,7 @@ func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
 	defer cancel()
 	defer func() {
 		if value := recover(); value != nil {
-			err = fmt.Errorf("internal error (%T): please report it with the broker's log", value) // The value may hold a secret.
+			err = panicError(value)
 			if r.logged != err.Error() {
 				r.logger.Error("a link panicked", "stack", string(debug.Stack()))
 			}

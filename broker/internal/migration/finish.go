@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -72,7 +73,7 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 	}
 	for _, vhost := range d.vhosts {
 		limited, cancel := context.WithTimeout(ctx, removeTimeout)
-		if err := d.guard(func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
+		if err := links.Guard(d.logger, func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
 			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", helperPrefix, vhost, err))
 		}
 		cancel()

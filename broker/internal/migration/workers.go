@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -54,7 +54,7 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 		for pause := s.timing.Retry; ; pause = min(2*pause, s.timing.MaxRetry) {
 			began := time.Now()
 			recovered := time.AfterFunc(s.timing.Quiet, func() { s.warn(what, "") })
-			err := s.guard(run)
+			err := links.Guard(s.logger, run)
 			if recovered.Stop(); err == nil || ctx.Err() != nil {
 				return
 			}
@@ -66,17 +66,6 @@ func (w *workers) keep(ctx context.Context, what string, run func() error) {
 			}
 		}
 	})
-}
-
-// guard turns a panic into an error. Otherwise the panic would crash each broker in turn.
-func (s *session) guard(run func() error) (err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("internal error (%T): please report it with the broker's log", value) // The value may hold a secret.
-			s.logger.Error("a part of the migration panicked", "stack", string(debug.Stack()))
-		}
-	}()
-	return run()
 }
 
 func (w *workers) keepSurveying(ctx context.Context) error {

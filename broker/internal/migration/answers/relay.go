@@ -64,13 +64,10 @@ func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog
 	var failure sync.Once
 	start := func(f func()) {
 		r.goroutines.Go(func() {
-			defer func() {
-				if p := recover(); p != nil {
-					failure.Do(func() { err = fmt.Errorf("panic while passing subscriptions and answers: %v", p) })
-					cancel()
-				}
-			}()
-			f()
+			if panicked := links.Guard(r.config.Logger, func() error { f(); return nil }); panicked != nil {
+				failure.Do(func() { err = panicked })
+				cancel()
+			}
 		})
 	}
 	for _, s := range []*side{r.old.sender, r.here.sender, r.old, r.here} {

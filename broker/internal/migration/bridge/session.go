@@ -161,7 +161,7 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 	s.goroutines.Go(func() {
 		defer close(w.done)
 		defer stop()
-		w.err = w.run(connected, working, s)
+		w.err = links.Guard(w.part.Config.Logger, func() error { return w.run(connected, working, s) })
 	})
 	return nil
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -66,12 +64,6 @@ func (w *worker) halt() {
 
 // run returns soon after the context named working has ended. The end of ctx breaks the connections.
 func (w *worker) run(ctx, working context.Context, s *session) (err error) {
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("internal error (%T): please report it with the broker's log", value)
-			w.part.Config.Logger.Error("a bridge panicked", "stack", string(debug.Stack()))
-		}
-	}()
 	if !s.awaitTurn(working) {
 		return nil
 	}
