@@ -27,6 +27,9 @@ const maxName = 255
 // MigrationConnection is the name that a migration gives its connections, on both sides.
 const MigrationConnection = "MirrorMQ migration"
 
+// MigrationPrefix begins the name of every queue, exchange and consumer that a migration makes for itself.
+const MigrationPrefix = "mirrormq.migration."
+
 // End is a link's AMQP 0-9-1 connection to one broker.
 type End struct {
 	// Connection.Properties holds the broker's server properties.

@@ -74,7 +74,7 @@ func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
 	for _, vhost := range d.vhosts {
 		limited, cancel := context.WithTimeout(ctx, removeTimeout)
 		if err := links.Guard(d.logger, func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
-			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", helperPrefix, vhost, err))
+			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", links.MigrationPrefix, vhost, err))
 		}
 		cancel()
 	}

@@ -14,9 +14,6 @@ import (
 )
 
 const (
-	// helperPrefix begins the names of the queues, exchanges and consumers that a migration makes for
-	// its own use.
-	helperPrefix = "mirrormq.migration."
 	// maxWarnings limits the warnings in the status.
 	maxWarnings = 50
 )

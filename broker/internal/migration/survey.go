@@ -99,7 +99,7 @@ func (v *survey) readHere(ctx context.Context, s *session) error {
 	var queues []httpapi.Queue
 	_, err := s.callHere(ctx, http.MethodGet, "queues?columns=vhost,name,exclusive,auto_delete,messages_ready,messages_unacknowledged", nil, &queues)
 	for _, q := range queues {
-		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, helperPrefix) {
+		if slices.Contains(s.vhosts, q.Vhost) && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, links.MigrationPrefix) {
 			v.queues = append(v.queues, surveyedQueue{queueKey{q.Vhost, q.Name}, q.Ready, q.Unacked, false})
 		}
 	}

@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
 func TestOnlyASubscriberOfOneSideGetsAShadow(t *testing.T) {
 	home, other := NewCatalog(), NewCatalog()
 	for queue, exchange := range map[string]string{
-		"subscriber": "events", "on both sides": "events", helperPrefix + "shadow.x": "events",
+		"subscriber": "events", "on both sides": "events", links.MigrationPrefix + "shadow.x": "events",
 		"unbound": "", "of a missing exchange": "private", "of the log": "amq.rabbitmq.log",
 	} {
 		home.AddQueue(queue, true)

@@ -4,13 +4,13 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
 const (
-	// helperPrefix begins the name of every object that a migration declares for itself.
-	helperPrefix = "mirrormq.migration."
-	shadowPrefix = helperPrefix + "shadow"
-	replyPrefix  = helperPrefix + "reply"
+	shadowPrefix = links.MigrationPrefix + "shadow"
+	replyPrefix  = links.MigrationPrefix + "reply"
 	// maxName is the length of an AMQP short string.
 	maxName = 255
 )
@@ -25,7 +25,7 @@ func inboxName(prefix, queue string) string {
 }
 
 // isHelper reports whether a queue belongs to the migration.
-func isHelper(queue string) bool { return strings.HasPrefix(queue, helperPrefix) }
+func isHelper(queue string) bool { return strings.HasPrefix(queue, links.MigrationPrefix) }
 
 // isDirectReply reports whether the name is an address for direct reply-to, which no listing shows.
 func isDirectReply(queue string) bool {

@@ -12,9 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// helperPrefix starts the names of a migration's own queues, exchanges and consumers.
-const helperPrefix = "mirrormq.migration."
-
 // Config describes the bridges of one vhost.
 type Config struct {
 	Vhost   string
@@ -146,7 +143,7 @@ func (b *Bridges) Run(ctx context.Context) {
 
 // isBridged reports whether a queue of this cluster gets a bridge.
 func isBridged(q *topology.Queue) bool {
-	return q != nil && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, helperPrefix)
+	return q != nil && !q.Exclusive && !q.AutoDelete && !strings.HasPrefix(q.Name, links.MigrationPrefix)
 }
 
 // list brings the list of queues up to date with the topology, and returns the list. A deleted queue

@@ -24,7 +24,7 @@ const (
 )
 
 // entrancePrefix starts the names of the entrances.
-const entrancePrefix = helperPrefix + "to."
+const entrancePrefix = links.MigrationPrefix + "to."
 
 // entrance returns the name of the fanout exchange that leads to one queue of the old broker. The default
 // exchange would replace a message's routing key with the queue's name.

@@ -19,7 +19,7 @@ const (
 	// consumer as demand.
 	consumerPriority = -1
 	// consumerTag is the tag of the bridges' consumers on both sides.
-	consumerTag = helperPrefix + "bridge"
+	consumerTag = links.MigrationPrefix + "bridge"
 )
 
 var errStuck = errors.New("the destination refuses messages: its queue is full or unavailable")

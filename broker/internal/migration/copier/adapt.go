@@ -101,7 +101,7 @@ func addMissingVhosts(d *definitions.File) {
 	}
 }
 
-func isHelper(name string) bool { return strings.HasPrefix(name, HelperPrefix) }
+func isHelper(name string) bool { return strings.HasPrefix(name, links.MigrationPrefix) }
 
 func isPredeclared(exchange string) bool {
 	return exchange == "" || strings.HasPrefix(exchange, "amq.")

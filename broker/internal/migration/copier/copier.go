@@ -21,9 +21,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// HelperPrefix begins the names of the queues and exchanges that a migration makes for itself.
-const HelperPrefix = "mirrormq.migration."
-
 // Config holds a Copier's dependencies. Preview needs neither Dial, Load nor Store.
 type Config struct {
 	Metadata    *metadata.Store

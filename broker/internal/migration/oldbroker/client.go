@@ -20,8 +20,6 @@ const (
 	NoAPI = httpapi.NoAPI
 	// ConnectionPrefix begins the name of every connection of a migration.
 	ConnectionPrefix = links.MigrationConnection
-	// HelperPrefix begins the name of every queue and exchange that a migration makes for itself.
-	HelperPrefix = "mirrormq.migration."
 
 	defaultTimeout = 30 * time.Second
 	maxURIs        = 64

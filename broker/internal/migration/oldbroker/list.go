@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -135,7 +136,7 @@ func escape(name string) string {
 // isHelper reports whether a queue, an exchange or a binding belongs to the migration itself.
 func isHelper(object gjson.Result) bool {
 	return slices.ContainsFunc([]string{"name", "source", "destination"}, func(field string) bool {
-		return strings.HasPrefix(object.Get(field).Str, HelperPrefix)
+		return strings.HasPrefix(object.Get(field).Str, links.MigrationPrefix)
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
 // connectionsPerVhost is the most connections that a migration opens to one vhost of the old broker.
@@ -41,7 +43,7 @@ func (s *survey) checkAccess(f *findings) {
 		}
 	}
 	f.about(narrow, warning, "permissions", fmt.Sprintf("The user '%s' has limited permissions in these vhosts of the old broker.", s.user),
-		"Give the user all permissions. The migration reads every queue, and declares objects named "+HelperPrefix+"*.")
+		"Give the user all permissions. The migration reads every queue, and declares objects named "+links.MigrationPrefix+"*.")
 }
 
 // checkUnread reports what the look could not see.
