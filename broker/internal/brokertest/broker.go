@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -21,9 +20,7 @@ const FirstGroup entry.GroupID = 1
 
 func newConfig(t testing.TB, name string) broker.Config {
 	c := broker.Config{Name: name, Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Fsync: "never"}
-	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
-		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("broker", name)
-	}
+	c.Logger = newLogger(t).With("at", name)
 	return c
 }
 

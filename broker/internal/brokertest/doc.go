@@ -11,5 +11,5 @@
 // faults and inspect state, through broker/export_test.go.
 //
 // Each test has its own brokers and calls t.Parallel, unless it measures the whole process. Set
-// MIRRORMQ_TEST_LOG=1 to see the brokers' logs.
+// MIRRORMQ_TEST_LOG=1 to see the brokers' whole logs; a failed test shows their last lines.
 package brokertest
