@@ -23,6 +23,8 @@ type Session struct {
 	// suspendedUntil is the time at which a suspended session will be dismissed. It is zero if the
 	// session is not suspended.
 	suspendedUntil time.Time
+	// reminded is set once the Client of a suspended session was asked to resume.
+	reminded bool
 	// closed is set when another session replaces this one, when the session is dismissed, and
 	// when this broker no longer leads.
 	closed bool
@@ -81,6 +83,16 @@ func (s *Session) gone() bool { return s.closed || !s.suspendedUntil.IsZero() }
 // expired reports whether the session has been suspended for too long.
 func (s *Session) expired() bool {
 	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
+}
+
+// remind asks the Client of a suspended session to resume. A Client usually resumes unasked, when
+// it learns of the broken link. But its MsgHello may reach the loop before the Server's own report of
+// that break. The report then suspends the new session, and the Client would wait for its results forever.
+func (s *Session) remind() {
+	if !s.reminded && !s.suspendedUntil.IsZero() && s.suspendedUntil.Sub(s.server.loop.Now()) <= SuspendTimeout-RemindAfter {
+		s.reminded = true
+		s.send(NewNotLeader(s.server.group, s.term))
+	}
 }
 
 // serve handles a message while the session is in the state "resuming" or "ready".

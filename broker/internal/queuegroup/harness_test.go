@@ -209,9 +209,13 @@ func (u *leaderUnderTest) run() {
 
 func (u *leaderUnderTest) publish(n int) {
 	for range n {
-		u.peers[0].Submit(&gateway.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, 1), 'x')})
+		u.peers[0].Submit(&gateway.Submission{Ops: publishOps()})
 	}
 	u.run()
+}
+
+func publishOps() []byte {
+	return append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, 1), 'x')
 }
 
 func (u *leaderUnderTest) expectLeft(ready, unacked uint64) {

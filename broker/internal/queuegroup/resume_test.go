@@ -176,6 +176,24 @@ func TestLostBrokersMessagesAreMarkedRedelivered(t *testing.T) {
 	}
 }
 
+// The gateway has resumed already when the leader hears of the break, so only the leader knows of the suspension.
+func TestAGatewayResumesAfterALateReportOfABrokenLink(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1", "b2")
+	b2 := u.peers[1]
+	b2.consume(1)
+	confirmed := false
+	b2.Submit(&gateway.Submission{Ops: publishOps(), Done: func(o raftgroup.Outcome) { confirmed = o.Err == nil }})
+	u.OnLoop(func() { u.LinkBroken(b2.name) })
+	b2.expect("")
+	u.clock = u.clock.Add(gateway.RemindAfter)
+	u.run()
+	b2.Tick()
+	b2.expect("1")
+	if !confirmed {
+		t.Error("the publish is not confirmed, want it confirmed")
+	}
+}
+
 func TestChannelClosedDuringLinkOutageRequeuesItsMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
