@@ -76,6 +76,7 @@ func serverOptions(c Config) (*server.Options, error) {
 		// the routes never start.
 		Host: "127.0.0.1", Port: server.RANDOM_PORT,
 		NoSigs: true, NoSystemAccount: true,
+		AuthTimeout: handshakeTime.Seconds(), // With the default of 2 s, a pause of the machine would fail the broker's start.
 		MaxPayload: int32(c.MaxPayload),
 		// The server closes a client connection that has more than MaxPending bytes pending, and stalls
 		// publishers at three quarters of that limit. Config.Transit keeps traffic far below the limit.
