@@ -24,6 +24,9 @@ const (
 	checkpointSuffix     = ".checkpoint"
 	temporarySuffix      = ".tmp"
 	checkpointBuffer     = 256 << 10
+	// checkpointSyncBytes is how much of a checkpoint is written between two syncs. The log's own syncs
+	// wait for the disk meanwhile, so a single sync at the end would stall all confirms.
+	checkpointSyncBytes = 1 << 20
 )
 
 // checkpoint is the metadata of a checkpoint file.
@@ -239,6 +242,8 @@ type checksumWriter struct {
 	out   *bufio.Writer
 	sum   uint32
 	n     int64
+	// synced is the value of n at the last sync.
+	synced int64
 }
 
 // abandon removes the file. It returns the given error, joined with any cleanup errors.
@@ -247,6 +252,12 @@ func (w *checksumWriter) abandon(why error) error {
 }
 
 func (w *checksumWriter) Write(b []byte) (int, error) {
+	if w.n-w.synced >= checkpointSyncBytes {
+		if err := w.files.sync(w.file); err != nil {
+			return 0, err
+		}
+		w.synced = w.n
+	}
 	w.sum = crc32.Update(w.sum, castagnoli, b)
 	w.n += int64(len(b))
 	return w.out.Write(b)

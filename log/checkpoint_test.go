@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -45,6 +46,30 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 	if paths, _ := listCheckpoints(dir); len(paths) != 1 {
 		t.Fatalf("the checkpoint files are %v, want one", paths)
 	}
+}
+
+// The log's own syncs wait for all that the disk has to write, so a checkpoint must never leave it much.
+func TestALargeCheckpointIsSyncedInPieces(t *testing.T) {
+	l, f := openFaulty(t, t.TempDir(), Options{})
+	fill(t, l, 1, 1, 1, 10, 30)
+	var synced, most int64
+	f.hook(func(step, path string) error {
+		if info, err := os.Stat(path); err == nil && step == "sync" && filepath.Ext(path) == temporarySuffix {
+			synced, most = info.Size(), max(most, info.Size()-synced)
+		}
+		return nil
+	})
+	state := strings.Repeat("s", 5*checkpointSyncBytes)
+	if err := l.Checkpoint(1, at(1, 8), func(w io.Writer) error {
+		_, err := io.Copy(w, io.LimitReader(strings.NewReader(state), int64(len(state)))) // This writes 32 KiB at a time.
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if limit := int64(checkpointSyncBytes + 2*checkpointBuffer); most == 0 || most > limit {
+		t.Errorf("the largest sync covered %d bytes, want at most %d", most, limit)
+	}
+	wantCheckpoint(t, l, 1, 1, 8, state)
 }
 
 func TestACheckpointThatFailsChangesNothing(t *testing.T) {
