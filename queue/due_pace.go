@@ -46,10 +46,9 @@ func (d *Dispatcher) dueApplied(fx *Effects) {
 }
 
 // portion returns the limit for a late queue's next Due op. The arguments are the time of the first
-// due message, and the number of queues that share the entry. Whenever that time advances by burstGap,
-// a later limit grows by one. So a stream soon gets full portions again, and catches up.
-func (p *duePace) portion(now, first int64, queues int) int {
-	most := max(maxDue/queues, 1)
+// due message, and the limit's bounds. Whenever that time advances by burstGap, a later limit grows
+// by one. So a stream soon gets full portions again, and catches up.
+func (p *duePace) portion(now, first int64, least, most int) int {
 	if now >= p.othersUntil || time.Duration(now-first) < burstLateness {
 		p.first, p.credit = 0, 0
 		return most
@@ -58,7 +57,6 @@ func (p *duePace) portion(now, first int64, queues int) int {
 		p.credit += (first - p.first) / int64(burstGap)
 	}
 	p.first = first
-	least := max(burstDue/queues, 1)
 	extra := min(p.credit, int64(most-least))
 	p.credit -= extra
 	return least + int(extra)

@@ -94,10 +94,11 @@ func (d *Dispatcher) AppendDue(dst []byte) []byte {
 	for t := &d.dueTimers; len(due) < maxDueQueues && len(t.list) > 0 && t.list[0].at <= d.now; {
 		due = append(due, heap.Pop(t).(dueTimer)) // Applying the op sets the timer again.
 	}
-	portion := d.duePace.portion(d.now, first, len(due))
+	share := max(maxDue/len(due), 1)
+	portion := d.duePace.portion(d.now, first, max(burstDue/len(due), 1), share)
 	for _, t := range due {
 		if time.Duration(d.now-t.at) < burstLateness {
-			portion = max(maxDue/len(due), 1) // This queue and the following ones have no part in a burst.
+			portion = share // This queue and the following ones have no part in a burst.
 		}
 		dst = AppendDue(dst, t.queue, portion)
 	}
