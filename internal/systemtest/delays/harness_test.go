@@ -61,19 +61,20 @@ func check(err error) { must(0, err) }
 
 // step runs a subtest. A panic fails only that subtest, so the other figures are still measured.
 func step(t *testing.T, name string, measure func(*broker)) {
+	dir := t.TempDir() // It is removed after all steps: freeing that much space would stall the next step's disk.
 	t.Run(name, func(t *testing.T) {
 		defer func() {
 			if err := recover(); err != nil {
 				t.Errorf("%v\n%s", err, debug.Stack())
 			}
 		}()
-		measure(startBroker(t))
+		measure(startBroker(t, dir))
 	})
 }
 
-func startBroker(t *testing.T) *broker {
+func startBroker(t *testing.T, dir string) *broker {
 	b := &broker{t: t, profiler: fmt.Sprint("127.0.0.1:", must(launch.FreePort()))}
-	b.Broker = must(launch.Start(t.Context(), launch.MirrorMQ{Binary: *program}, launch.Config{Dir: t.TempDir(), Args: []string{"--pprof", b.profiler}}))
+	b.Broker = must(launch.Start(t.Context(), launch.MirrorMQ{Binary: *program}, launch.Config{Dir: dir, Args: []string{"--pprof", b.profiler}}))
 	t.Cleanup(func() { b.Kill() })
 	return b
 }
