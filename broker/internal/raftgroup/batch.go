@@ -29,7 +29,9 @@ func (l *Loop) Submit(s *Submission) {
 		s.complete(Outcome{Err: ErrNotLeader})
 	default:
 		l.busy()
-		l.setLinger(s)
+		if end := l.lingerEndOf(s); len(l.pending) == 0 || end.Before(l.lingerEnd) {
+			l.lingerEnd = end
+		}
 		l.pending = append(l.pending, s)
 	}
 }
@@ -42,27 +44,18 @@ func (l *Loop) SubmitInternal(s *Submission) {
 	l.Wake()
 }
 
-// setLinger updates the linger deadline before s joins the pending submissions.
-func (l *Loop) setLinger(s *Submission) {
-	if l.flush || s.MayLinger && len(l.pending) > 0 {
-		return
-	}
-	var linger time.Duration
+// lingerEndOf returns the time until which a new submission may wait for further ones. The zero time
+// means that it may not wait.
+func (l *Loop) lingerEndOf(s *Submission) time.Time {
 	switch {
 	case s.MayLinger:
-		linger = l.config.AckLinger
+		return l.Now().Add(l.config.AckLinger)
 	case s.Session != 0 && l.config.CommitDelay > 0:
-		linger = l.config.CommitDelay - l.Now().Sub(l.proposedAt)
+		return l.proposedAt.Add(l.config.CommitDelay)
 	case s.MayWait && l.config.AckLinger > 0:
-		linger = l.pace.linger() - l.Now().Sub(l.proposedAt)
+		return l.proposedAt.Add(l.pace.linger())
 	}
-	if linger <= 0 {
-		l.flush = true
-		return
-	}
-	if end := l.Now().Add(linger); len(l.pending) == 0 || end.Before(l.lingerEnd) {
-		l.lingerEnd = end
-	}
+	return time.Time{}
 }
 
 // lingers reports whether the pending submissions can wait for further submissions. Acks can wait:
@@ -70,13 +63,13 @@ func (l *Loop) setLinger(s *Submission) {
 // as its ack arrives. With a commit delay, publishes that closely follow the last entry can wait too.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
-	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)
+	return n > 0 && n < maxLingering && l.Now().Before(l.lingerEnd)
 }
 
 // Flush makes the loop propose the pending submissions without lingering.
 func (l *Loop) Flush() {
-	if len(l.pending) > 0 && !l.flush {
-		l.flush = true
+	if l.lingers() {
+		l.lingerEnd = time.Time{}
 		l.Wake()
 	}
 }
@@ -104,7 +97,7 @@ func (l *Loop) propose() bool {
 	if l.lingers() {
 		return false
 	}
-	l.flush = len(l.pending) > 0 // From now on they wait for the log, not for the alarm.
+	l.lingerEnd = time.Time{} // From now on they wait for the log, not for the alarm.
 	proposed := false
 	for l.term != 0 && len(l.pending) > 0 && l.consensus.InFlight() < maxInFlight {
 		count, size := l.nextBatch()
@@ -129,7 +122,6 @@ func (l *Loop) propose() bool {
 		rest := copy(l.pending, l.pending[count:])
 		clear(l.pending[rest:])
 		l.pending = l.pending[:rest]
-		l.flush = rest > 0
 		proposed = true
 	}
 	return proposed

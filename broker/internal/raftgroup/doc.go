@@ -21,7 +21,7 @@
 //
 //  1. Check whether the process was paused. After a long pause a leader steps down; after a short
 //     pause it submits a barrier (see "Leadership" below).
-//  2. Handle completed log writes, urgent calls, and up to 256 other calls, which add submissions.
+//  2. Handle urgent calls, such as completed log writes, and up to 256 other calls, which add submissions.
 //  3. Make batches of the pending submissions, and propose each batch as one entry. Stop when two
 //     entries are waiting for their fsync. A batch with only acks is delayed by up to 5 ms.
 //  4. Apply what is committed. The state machine calls Complete for each submission, which

@@ -71,8 +71,7 @@ type Loop struct {
 	quiescence quiescence
 
 	pending    []*Submission // submissions that are not proposed yet
-	flush      bool          // if true, the pending submissions are proposed without lingering
-	lingerEnd  time.Time     // linger deadline, unless flush is set
+	lingerEnd  time.Time     // until when they may wait for further submissions; zero if they may not
 	proposedAt time.Time     // when the most recent entry was proposed
 	pace       entryPace
 	spareBatch []byte
@@ -308,7 +307,7 @@ func (l *Loop) End(err error) {
 
 func (l *Loop) refusePending(err error) {
 	pending := l.pending
-	l.pending, l.flush = nil, false
+	l.pending = nil
 	for _, s := range pending {
 		s.complete(Outcome{Err: err})
 	}

@@ -12,25 +12,22 @@ import (
 // Urgent calls, raft's work and ticks therefore wait for at most that many calls.
 const maxCalls = 256
 
-// mailbox holds the work that other goroutines pass to a loop. Urgent calls and completed log
-// writes are handled before other calls.
+// mailbox holds the calls that other goroutines pass to a loop. Urgent calls are handled first.
 type mailbox struct {
 	mu struct {
 		sync.Mutex
-		calls       []func()
-		busy        bool // at least one function in mu.calls is not read-only
-		urgent      []func()
-		completions []replicate.Completion
-		err         error // set once the loop no longer accepts calls
+		calls  []func()
+		busy   bool // at least one function in mu.calls is not read-only
+		urgent []func()
+		err    error // set once the loop no longer accepts calls
 	}
 
 	// The loop's goroutine owns these fields. The slice current is the batch of calls in progress, and
-	// the calls in current[:handled] have run. The spare slices are swapped into mu for reuse.
-	current          []func()
-	busy             bool
-	handled          int
-	spareUrgent      []func()
-	spareCompletions []replicate.Completion
+	// the calls in current[:handled] have run. The spare slice is swapped into mu for reuse.
+	current     []func()
+	busy        bool
+	handled     int
+	spareUrgent []func()
 }
 
 // Call runs f on the loop's goroutine. Calls from one goroutine run in order. If the loop has
@@ -78,13 +75,12 @@ func (l *Loop) CallUrgent(f func()) bool {
 	return true
 }
 
-// Notify queues a log write's completion. Safe from any goroutine.
+// Notify passes a log write's completion to the consensus. Safe from any goroutine.
 func (l *Loop) Notify(c replicate.Completion) {
-	mu := &l.mailbox.mu
-	mu.Lock()
-	mu.completions = append(mu.completions, c)
-	mu.Unlock()
-	l.Wake()
+	l.CallUrgent(func() {
+		l.consensus.Completed(c)
+		l.busy()
+	})
 }
 
 // Wake schedules a round. Safe from any goroutine.
@@ -102,39 +98,34 @@ func (l *Loop) EndCause() error {
 	return l.mailbox.mu.err
 }
 
-// handleMail handles queued calls and completions, and reports whether there were any.
+// handleMail handles queued calls, and reports whether there were any.
 func (l *Loop) handleMail() bool {
 	m := &l.mailbox
 	m.mu.Lock()
-	urgent, completions := m.mu.urgent, m.mu.completions
-	m.mu.urgent, m.mu.completions = m.spareUrgent[:0], m.spareCompletions[:0]
+	urgent := m.mu.urgent
+	m.mu.urgent = m.spareUrgent
 	if m.handled == len(m.current) {
 		m.current, m.mu.calls = m.mu.calls, emptied(m.current)
 		m.handled = 0
 		m.busy, m.mu.busy = m.mu.busy, false
 	}
 	m.mu.Unlock()
-	for _, c := range completions {
-		l.consensus.Completed(c)
-	}
 	for _, f := range urgent {
 		f()
 	}
 	n := min(maxCalls, len(m.current)-m.handled)
 	calls := m.current[m.handled : m.handled+n]
 	m.handled += n
-	if n > 0 && m.busy || len(completions) > 0 {
+	if n > 0 && m.busy {
 		l.busy()
 	}
 	for _, f := range calls {
 		f()
 	}
-	busy := n > 0 || len(urgent) > 0 || len(completions) > 0
 	clear(calls)
 	clear(urgent)
-	clear(completions)
-	m.spareUrgent, m.spareCompletions = emptied(urgent), completions[:0]
-	return busy
+	m.spareUrgent = emptied(urgent)
+	return n+len(urgent) > 0
 }
 
 // close rejects further calls, and returns the calls that have not run.
