@@ -112,6 +112,7 @@ func (b *Broker) openGateways(m *topology.Members) {
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
 			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster,
 			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.tickSoon,
+			AfterFunc: b.tuning.afterFunc,
 		}))
 	}
 	for id := range m.Groups {

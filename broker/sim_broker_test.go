@@ -161,7 +161,7 @@ func (p *simProcess) open() error {
 	b := newBroker(context.Background(), Config{
 		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
-	}, tuning{checkpointBytes: s.plan.checkpoint, keepRelocated: shortKeep, raft: replicate.Config{
+	}, tuning{checkpointBytes: s.plan.checkpoint, keepRelocated: shortKeep, afterFunc: p.later, raft: replicate.Config{
 		Recent:          replicate.NewBudget(64<<10, 32<<10), // This budget is too small to cache all entries.
 		RetainReachable: s.plan.keep, RetainUnreachable: s.plan.keep, RetainFollower: s.plan.keep,
 	}})

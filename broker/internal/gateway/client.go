@@ -33,8 +33,9 @@ type Config struct {
 	Remote Remote
 	// Timeout is how long a publish may wait without any result from the leader; 0 means no limit.
 	Timeout time.Duration
-	// Now is time.Now by default.
-	Now func() time.Time
+	// Now and AfterFunc default to those of package time. A simulation supplies its own.
+	Now       func() time.Time
+	AfterFunc func(time.Duration, func())
 	// Pause detects pauses of this broker's process. It is nil for a standalone broker.
 	Pause *pause.Detector
 	// RequestTick requests an early call of Client.Tick. It is needed because Tick is called only
@@ -69,9 +70,10 @@ type Client struct {
 		state      clientState
 		gone       bool                // set by Client.GiveUp; can be true only in the state "disconnected"
 		send       func(*Message) bool // sends to the leader; invalid while disconnected
-		waiting    []*Message          // messages queued until the link has room for a submission
-		greetings  uint64              // sequence number of the last MsgHello
-		checkedAt  time.Time           // when the pending checkSession began, or zero
+		waiting    []*Message          // messages that wait for room on the link, and held acks
+		held       heldAcks
+		greetings  uint64    // sequence number of the last MsgHello
+		checkedAt  time.Time // when the pending checkSession began, or zero
 		greetedAt  time.Time
 		timeout    time.Duration // how long to wait for the answer to MsgHello
 		epoch      uint32        // the value of Pause.Epoch at the last MsgHello or successful checkSession
@@ -139,6 +141,9 @@ func NewClient(config Config) *Client {
 	c := &Client{Config: config}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.AfterFunc == nil {
+		c.AfterFunc = func(d time.Duration, f func()) { time.AfterFunc(d, f) }
 	}
 	if c.RequestTick == nil {
 		c.RequestTick = func() {}

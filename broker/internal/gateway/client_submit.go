@@ -81,48 +81,51 @@ func (c *Client) submitLocked(s *Submission) {
 	s.seq, s.since = c.mu.lastSeq, c.Now()
 	s.weak = s.Quorum == replicate.QuorumLeader && c.Voters > 1 || s.Quorum > 1 && int(s.Quorum) <= c.Voters/2
 	c.mu.unconfirmed = append(c.mu.unconfirmed, s)
+	held := c.hold(s)
 	for _, n := range s.Settlements {
 		c.settled(n)
 	}
-	c.toLeader(NewSubmit(s))
+	if c.enqueue(NewSubmit(s)); !held {
+		c.sendWaiting()
+	}
 }
 
-// toLeader sends a message unless the Client is disconnected. A failed send disconnects the Client.
-// REQUIRES: mu held.
+// toLeader sends a message after those that are waiting. REQUIRES: mu held.
 func (c *Client) toLeader(m *Message) {
-	if c.mu.state == disconnected {
-		return
-	}
-	m.Group, m.Term = c.Group, c.mu.term
-	if len(c.mu.waiting) > 0 || !c.fits(m) {
+	c.enqueue(m)
+	c.sendWaiting()
+}
+
+// enqueue adds a message to mu.waiting, unless the Client is disconnected. REQUIRES: mu held.
+func (c *Client) enqueue(m *Message) {
+	if c.mu.state != disconnected {
+		m.Group, m.Term = c.Group, c.mu.term
 		c.mu.waiting = append(c.mu.waiting, m)
-		return
-	}
-	if !c.mu.send(m) {
-		c.disconnect()
 	}
 }
 
-// fits reports whether a message may be sent now. Only submissions wait for room on the link,
-// because no other kind of message can fill a link. REQUIRES: mu held.
-func (c *Client) fits(m *Message) bool {
-	return m.Kind != MsgSubmit || c.mu.leader == c.Self || c.Remote.Room(c.mu.leader, len(m.SubmittedOps()))
+// sendWaiting sends the waiting messages, as far as the link has room. Only a submission waits for
+// room, because no other kind of message can fill a link. A failed send disconnects the Client.
+// REQUIRES: mu held.
+func (c *Client) sendWaiting() {
+	sent := 0
+	for _, m := range c.mu.waiting {
+		if c.mu.state == disconnected || m.Kind == MsgSubmit && c.mu.leader != c.Self && !c.Remote.Room(c.mu.leader, len(m.SubmittedOps())) {
+			break
+		}
+		if sent++; !c.mu.send(m) {
+			c.disconnect()
+		}
+	}
+	c.mu.waiting, c.mu.held.messages = slices.Delete(c.mu.waiting, 0, sent), 0
 }
 
 // Writable is called when the link to a broker may have room again.
 func (c *Client) Writable(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.mu.leader == broker && c.mu.state != disconnected && len(c.mu.waiting) > 0 && c.fits(c.mu.waiting[0]) {
-		if !c.mu.send(c.mu.waiting[0]) {
-			c.disconnect()
-			return
-		}
-		c.mu.waiting[0] = nil
-		c.mu.waiting = c.mu.waiting[1:]
-	}
-	if len(c.mu.waiting) == 0 {
-		c.mu.waiting = nil
+	if c.mu.leader == broker {
+		c.sendWaiting()
 	}
 }
 

@@ -28,6 +28,7 @@
 // On the client's broker:
 //
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
+//	acks wait for each other                        client_acks.go: Client.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
 //	a channel is closed                             client_consumers.go: Client.CloseChannel

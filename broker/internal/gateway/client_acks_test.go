@@ -1,0 +1,113 @@
+package gateway
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// ackingClient is a Client whose consumer has received 200 messages from another broker.
+type ackingClient struct {
+	*clientUnderTest
+	acked  entry.MessageID
+	timers []func()
+}
+
+func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
+	u := &ackingClient{clientUnderTest: newClientUnderTest(t, 3)}
+	u.AfterFunc = func(d time.Duration, f func()) {
+		if d <= 0 || d > AckHold {
+			t.Errorf("a timer is set for %v, want at most %v", d, AckHold)
+		}
+		u.timers = append(u.timers, f)
+	}
+	u.ledBy("b2", 1)
+	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 1, Prefetch: prefetch}, &Receiver{Deliver: func([]queue.Delivery, uint32) {}}, func(error) {})
+	var deliveries []queue.Delivery
+	for id := range entry.MessageID(200) {
+		deliveries = append(deliveries, queue.Delivery{Consumer: 1, Channel: 1, Queue: 1, Message: id + 1})
+	}
+	u.Receive("b2", &Message{Kind: MsgDeliver, Term: 1, Deliveries: deliveries})
+	return u
+}
+
+// ack acks the next n messages, each with a submission of its own.
+func (u *ackingClient) ack(n int) {
+	for range n {
+		u.acked++
+		u.Submit(&Submission{
+			Ops: raftgroup.TakeOps(), MayLinger: true, NoTimeout: true,
+			Settlements: []Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: u.acked, Last: u.acked}}}},
+		})
+	}
+}
+
+// expectSent checks that the first n submissions were sent, once each and in order.
+func (u *ackingClient) expectSent(n int) {
+	u.t.Helper()
+	if len(u.sent) != n || !slices.IsSorted(u.sent) || n > 0 && u.sent[n-1] != uint64(n) {
+		u.t.Errorf("the submissions %v were sent, want 1 to %d", u.sent, n)
+	}
+}
+
+func TestAcksThatFollowCloselyAreSentTogether(t *testing.T) {
+	u := newAckingClient(t, 0)
+	u.ack(4)
+	u.expectSent(1)
+	if len(u.timers) != 1 {
+		t.Fatalf("%d timers are set, want 1", len(u.timers))
+	}
+	u.clock = u.clock.Add(AckHold)
+	u.timers[0]()
+	u.expectSent(4)
+
+	u.ack(1)
+	u.expectSent(4)
+	u.hand("a publish", 0)
+	u.expectSent(6)
+	u.ack(1)
+	u.CloseChannel(1, func() {})
+	u.expectSent(8) // The last one requeues the channel's other messages.
+}
+
+func TestRareAcksAreSentAtOnce(t *testing.T) {
+	u := newAckingClient(t, 0)
+	for i := range 3 {
+		u.ack(1)
+		u.expectSent(i + 1)
+		u.clock = u.clock.Add(AckHold)
+	}
+	if len(u.timers) > 0 {
+		t.Errorf("%d timers are set, want none", len(u.timers))
+	}
+}
+
+func TestHeldAcksTakeOnlyASmallShareOfThePrefetch(t *testing.T) {
+	for _, c := range []struct {
+		prefetch, shared uint32
+		held             int
+	}{{1, 0, 0}, {7, 0, 0}, {8, 0, 1}, {100, 0, 12}, {5000, 0, 64}, {0, 0, 64}, {100, 100, 0}} {
+		u := newAckingClient(t, c.prefetch)
+		u.Limit(1, c.shared)
+		u.ack(1)
+		for sent := 1; sent < 3; sent += c.held + 1 {
+			u.ack(c.held)
+			u.expectSent(sent)
+			u.ack(1)
+			u.expectSent(sent + c.held + 1)
+		}
+	}
+}
+
+func TestHeldAcksGoToTheNextLeader(t *testing.T) {
+	u := newAckingClient(t, 0)
+	u.ack(3)
+	u.sent = nil
+	u.ledBy("b3", 2)
+	u.timers[0]()
+	u.expectSent(3)
+}
