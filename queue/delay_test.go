@@ -84,11 +84,7 @@ func TestAStreamCatchesUpAfterAStall(t *testing.T) {
 			ops = append(ops, delayedOps(each, delay, 1)...)
 		}
 		s.apply(begin, ops)
-		now := begin + stall
-		if c.burst > 0 {
-			now = begin // The burst alone makes the group late.
-		}
-		for ; now < begin+seconds*time.Second; now += commit {
+		for now := begin + stall; now < begin+seconds*time.Second; now += commit {
 			s.d.AdvanceClock(int64(now))
 			s.apply(now, other)
 			s.makeDue(now)
@@ -96,6 +92,21 @@ func TestAStreamCatchesUpAfterAStall(t *testing.T) {
 		if info, _ := s.m.Queue(1); info.Delayed > uint64(each)+100 {
 			t.Errorf("%s: %d messages are still delayed at the stream's end, want only the last few", name, info.Delayed)
 		}
+	}
+}
+
+func TestALaterBurstIsPacedLikeTheFirst(t *testing.T) {
+	const entries, now = 100, time.Hour
+	const burst, most = entries * maxDue, entries*burstDue + uint64(maxCredit)
+	s := newSide()
+	s.apply(time.Second, slices.Concat(AppendCreate(nil, 1, Settings{}), AppendCreate(nil, 2, Settings{}), delayedOps(1, time.Second, 1), delayedOps(burst, time.Minute, 1)))
+	s.d.AdvanceClock(int64(now))
+	s.apply(now, append(AppendEnqueue(nil, []entry.QueueID{2}, 1), 'o'))
+	for range entries {
+		s.makeDue(now)
+	}
+	if info, _ := s.m.Queue(1); burst+1-info.Delayed > most {
+		t.Errorf("%d entries made %d messages ready, want at most %d", entries, burst+1-info.Delayed, most)
 	}
 }
 

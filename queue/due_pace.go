@@ -18,6 +18,8 @@ const (
 	// burstGap tells a burst from a stream that a stall has made late. In a stream, the messages' times
 	// are further apart than this on average.
 	burstGap = 20 * time.Microsecond
+	// maxCredit keeps the gap between two bursts from lifting the second one's limit for long.
+	maxCredit = int64(burstLateness / burstGap)
 	// inUseFor is how long other queues count as in use after their last change.
 	inUseFor = time.Second
 )
@@ -25,8 +27,13 @@ const (
 // duePace decides how many messages the next Due ops make ready.
 type duePace struct {
 	othersUntil int64 // queues without delayed messages count as in use until this time
-	first       int64 // the time of the first due message at the last portion; 0 outside a burst
-	credit      int64 // messages that later portions may have in addition
+	late        map[entry.QueueID]lateQueue
+}
+
+// lateQueue is the pace of a queue whose due messages are late by at least burstLateness.
+type lateQueue struct {
+	first  int64 // the time of the first due message at the last portion
+	credit int64 // messages that later portions may have in addition; at most maxCredit
 }
 
 // dueApplied updates the timers and the pace after an entry.
@@ -45,19 +52,23 @@ func (d *Dispatcher) dueApplied(fx *Effects) {
 	}
 }
 
-// portion returns the limit for a late queue's next Due op. The arguments are the time of the first
-// due message, and the limit's bounds. Whenever that time advances by burstGap, a later limit grows
-// by one. So a stream soon gets full portions again, and catches up.
-func (p *duePace) portion(now, first int64, least, most int) int {
-	if now >= p.othersUntil || time.Duration(now-first) < burstLateness {
-		p.first, p.credit = 0, 0
+// portion returns the limit for a queue's next Due op. The last argument is the number of queues that
+// share the entry. Whenever the time of a late queue's first message advances by burstGap, a later
+// limit grows by one. So a stream soon gets full portions again, and catches up.
+func (p *duePace) portion(now int64, t dueTimer, queues int) int {
+	least, most := max(burstDue/queues, 1), max(maxDue/queues, 1)
+	if now >= p.othersUntil || time.Duration(now-t.at) < burstLateness {
+		delete(p.late, t.queue)
 		return most
 	}
-	if p.first != 0 && first > p.first {
-		p.credit += (first - p.first) / int64(burstGap)
+	q, known := p.late[t.queue]
+	if known && t.at > q.first {
+		q.credit = min(q.credit+(t.at-q.first)/int64(burstGap), maxCredit)
 	}
-	p.first = first
-	extra := min(p.credit, int64(most-least))
-	p.credit -= extra
+	extra := min(q.credit, int64(most-least))
+	if p.late == nil {
+		p.late = make(map[entry.QueueID]lateQueue)
+	}
+	p.late[t.queue] = lateQueue{t.at, q.credit - extra}
 	return least + int(extra)
 }

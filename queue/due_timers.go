@@ -2,7 +2,6 @@ package queue
 
 import (
 	"container/heap"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
@@ -70,7 +69,9 @@ func (d *Dispatcher) scheduleDue(id entry.QueueID) {
 	if q := d.machine.find(id); q != nil && q.mayBecomeDue() {
 		at = q.nextDue()
 	}
-	d.dueTimers.set(id, at)
+	if d.dueTimers.set(id, at); at == never {
+		delete(d.duePace.late, id)
+	}
 }
 
 // NextDue returns when AppendDue must next be called, in Unix nanoseconds. It returns false if no
@@ -86,21 +87,12 @@ func (d *Dispatcher) NextDue() (at int64, any bool) {
 // AdvanceClock. The caller must propose the ops, and should wait until they are applied before it
 // calls AppendDue again. The ops cover at most maxDue messages, which the queues share equally.
 func (d *Dispatcher) AppendDue(dst []byte) []byte {
-	first, any := d.NextDue()
-	if !any || first > d.now {
-		return dst
-	}
 	var due []dueTimer
 	for t := &d.dueTimers; len(due) < maxDueQueues && len(t.list) > 0 && t.list[0].at <= d.now; {
 		due = append(due, heap.Pop(t).(dueTimer)) // Applying the op sets the timer again.
 	}
-	share := max(maxDue/len(due), 1)
-	portion := d.duePace.portion(d.now, first, max(burstDue/len(due), 1), share)
 	for _, t := range due {
-		if time.Duration(d.now-t.at) < burstLateness {
-			portion = share // This queue and the following ones have no part in a burst.
-		}
-		dst = AppendDue(dst, t.queue, portion)
+		dst = AppendDue(dst, t.queue, d.duePace.portion(d.now, t, len(due)))
 	}
 	return dst
 }
