@@ -24,9 +24,6 @@ const (
 	checkpointSuffix     = ".checkpoint"
 	temporarySuffix      = ".tmp"
 	checkpointBuffer     = 256 << 10
-	// checkpointSyncBytes is how much of a checkpoint is written between two syncs. The log's own syncs
-	// wait for the disk meanwhile, so a single sync at the end would stall all confirms.
-	checkpointSyncBytes = 1 << 20
 )
 
 // checkpoint is the metadata of a checkpoint file.
@@ -170,7 +167,7 @@ func (c *checkpoint) begin(files files, write func(io.Writer) error) (*checksumW
 	if err != nil {
 		return nil, err
 	}
-	out := &checksumWriter{files: files, file: f, out: bufio.NewWriterSize(files.writer(f), checkpointBuffer)}
+	out := &checksumWriter{files: files, file: f, out: bufio.NewWriterSize(&syncingWriter{files: files, file: f}, checkpointBuffer)}
 	if err := c.encodeState(out, write); err != nil {
 		return nil, out.abandon(err)
 	}
@@ -242,8 +239,6 @@ type checksumWriter struct {
 	out   *bufio.Writer
 	sum   uint32
 	n     int64
-	// synced is the value of n at the last sync.
-	synced int64
 }
 
 // abandon removes the file. It returns the given error, joined with any cleanup errors.
@@ -252,12 +247,6 @@ func (w *checksumWriter) abandon(why error) error {
 }
 
 func (w *checksumWriter) Write(b []byte) (int, error) {
-	if w.n-w.synced >= checkpointSyncBytes {
-		if err := w.files.sync(w.file); err != nil {
-			return 0, err
-		}
-		w.synced = w.n
-	}
 	w.sum = crc32.Update(w.sum, castagnoli, b)
 	w.n += int64(len(b))
 	return w.out.Write(b)

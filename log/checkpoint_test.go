@@ -59,15 +59,10 @@ func TestALargeCheckpointIsSyncedInPieces(t *testing.T) {
 		}
 		return nil
 	})
-	state := strings.Repeat("s", 5*checkpointSyncBytes)
-	if err := l.Checkpoint(1, at(1, 8), func(w io.Writer) error {
-		_, err := io.Copy(w, io.LimitReader(strings.NewReader(state), int64(len(state)))) // This writes 32 KiB at a time.
-		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if limit := int64(checkpointSyncBytes + 2*checkpointBuffer); most == 0 || most > limit {
-		t.Errorf("the largest sync covered %d bytes, want at most %d", most, limit)
+	state := strings.Repeat("s", 5*syncPieceBytes)
+	mustCheckpoint(t, l, 1, 1, 8, state)
+	if most != syncPieceBytes {
+		t.Errorf("the largest sync covered %d bytes, want %d", most, syncPieceBytes)
 	}
 	wantCheckpoint(t, l, 1, 1, 8, state)
 }

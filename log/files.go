@@ -92,3 +92,26 @@ func writeAtomically(files files, path string, b []byte) error {
 	}
 	return files.syncDir(filepath.Dir(path))
 }
+
+// syncPieceBytes is how much a syncingWriter writes between two syncs.
+const syncPieceBytes = 1 << 20
+
+// syncingWriter syncs a large file piece by piece. The log's own syncs wait for whatever the disk
+// has to write, so a single sync at the file's end would stall all confirms.
+type syncingWriter struct {
+	files    files
+	file     *os.File
+	unsynced int
+}
+
+func (w *syncingWriter) Write(b []byte) (written int, err error) {
+	for written < len(b) && err == nil {
+		var n int
+		n, err = w.files.writer(w.file).Write(b[written:min(len(b), written+syncPieceBytes-w.unsynced)])
+		written += n
+		if w.unsynced += n; w.unsynced == syncPieceBytes && err == nil {
+			w.unsynced, err = 0, w.files.sync(w.file)
+		}
+	}
+	return written, err
+}
