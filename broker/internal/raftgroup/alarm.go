@@ -24,9 +24,6 @@ func (l *Loop) WakeBy(deadline time.Time) {
 
 // setAlarm is the last step of a round.
 func (l *Loop) setAlarm() {
-	if len(l.pending) > 0 && !l.lingerEnd.IsZero() {
-		l.WakeBy(l.lingerEnd)
-	}
 	a := &l.alarm
 	wanted := a.wanted
 	a.wanted = time.Time{}

@@ -29,9 +29,7 @@ func (l *Loop) Submit(s *Submission) {
 		s.complete(Outcome{Err: ErrNotLeader})
 	default:
 		l.busy()
-		if end := l.lingerEndOf(s); len(l.pending) == 0 || end.Before(l.lingerEnd) {
-			l.lingerEnd = end
-		}
+		l.lingerEnd = l.lingerEndWith(s)
 		l.pending = append(l.pending, s)
 	}
 }
@@ -44,18 +42,23 @@ func (l *Loop) SubmitInternal(s *Submission) {
 	l.Wake()
 }
 
-// lingerEndOf returns the time until which a new submission may wait for further ones. The zero time
-// means that it may not wait.
-func (l *Loop) lingerEndOf(s *Submission) time.Time {
+// lingerEndWith returns the value of lingerEnd once s joins the pending submissions.
+func (l *Loop) lingerEndWith(s *Submission) (end time.Time) {
+	joins := len(l.pending) > 0
 	switch {
+	case joins && (s.MayLinger || l.lingerEnd.IsZero()):
+		return l.lingerEnd
 	case s.MayLinger:
-		return l.Now().Add(l.config.AckLinger)
+		end = l.Now().Add(l.config.AckLinger)
 	case s.Session != 0 && l.config.CommitDelay > 0:
-		return l.proposedAt.Add(l.config.CommitDelay)
+		end = l.proposedAt.Add(l.config.CommitDelay)
 	case s.MayWait && l.config.AckLinger > 0:
-		return l.proposedAt.Add(l.pace.linger())
+		end = l.proposedAt.Add(l.pace.linger())
 	}
-	return time.Time{}
+	if joins && l.lingerEnd.Before(end) {
+		return l.lingerEnd
+	}
+	return end
 }
 
 // lingers reports whether the pending submissions can wait for further submissions. Acks can wait:
@@ -95,6 +98,7 @@ func (l *Loop) After(f func()) {
 // it proposed any.
 func (l *Loop) propose() bool {
 	if l.lingers() {
+		l.WakeBy(l.lingerEnd)
 		return false
 	}
 	l.lingerEnd = time.Time{} // From now on they wait for the log, not for the alarm.

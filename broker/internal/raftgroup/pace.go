@@ -7,7 +7,7 @@ import "time"
 //
 //  1. The client's connection asks its PublisherPace whether the publisher keeps sending without
 //     waiting for confirms. If so, it sets Submission.MayWait.
-//  2. The leader asks its entryPace how long such a submission may linger (Loop.lingerEndOf).
+//  2. The leader asks its entryPace how long such a submission may linger (Loop.lingerEndWith).
 //
 // Fewer entries mean less work for all brokers. At 2,000 messages/s this saves 22 % of the CPU time,
 // and the median confirm takes 23 % less time: see "Lingering publishes" in docs/benchmarks.md.
