@@ -31,6 +31,19 @@ type Set struct {
 // Empty reports whether the set has no id.
 func (s *Set) Empty() bool { return s.last.empty() && len(s.earlier) == 0 }
 
+// Exceeds reports whether the set has more than n ids. It looks at no more than n+1 ranges.
+func (s *Set) Exceeds(n uint64) bool {
+	var count uint64
+	for i := 0; i <= len(s.earlier) && count <= n; i++ {
+		for _, r := range s.block(i).list() {
+			if count += r.Len(); count > n {
+				break
+			}
+		}
+	}
+	return count > n
+}
+
 // Ranges returns the ids, ascending. The slice is valid until the set changes. O(ranges).
 func (s *Set) Ranges() []entry.Range {
 	if len(s.earlier) == 0 {

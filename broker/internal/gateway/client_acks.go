@@ -1,6 +1,9 @@
 package gateway
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -10,14 +13,13 @@ import (
 // the Client holds back acks that closely follow an earlier one, and sends them together. Any other
 // message takes them along, so the leader gets everything in the original order.
 //
-// Until the leader has an ack, the acked message counts against its consumer's prefetch. The held
-// acks may therefore take only a small share of that prefetch.
+// Until the leader has an ack, the acked message counts against its consumer's prefetch. So acks are
+// held only while at least half of that prefetch is free.
 const (
 	// AckHold is how long after sending acks the Client holds further ones.
 	AckHold = 5 * time.Millisecond
-	// Held acks cover at most maxHeld messages, and at most a prefetch divided by prefetchShare.
-	maxHeld       = 64
-	prefetchShare = 8
+	// maxHeld bounds the sum of a consumer's unacked messages and the held acks.
+	maxHeld = 64
 )
 
 // heldAcks describes the acks that a Client holds in mu.waiting.
@@ -33,13 +35,12 @@ func (c *Client) hold(s *Submission) bool {
 	if !s.MayLinger || c.mu.leader == c.Self {
 		return false
 	}
-	most := uint64(maxHeld)
-	for _, n := range s.Settlements {
-		most, h.messages = min(most, c.sparePrefetch(n)), h.messages+entry.Count(n.Ranges)
-	}
-	if h.messages > most || !s.since.Before(h.until) {
+	if !s.since.Before(h.until) || slices.ContainsFunc(s.Settlements, c.needsAck) {
 		h.until = s.since.Add(AckHold)
 		return false
+	}
+	for _, n := range s.Settlements {
+		h.messages += entry.Count(n.Ranges)
 	}
 	if !h.timerSet {
 		h.timerSet = true
@@ -53,20 +54,17 @@ func (c *Client) hold(s *Submission) bool {
 	return true
 }
 
-// sparePrefetch returns how many acks of a settlement's consumer may be held. REQUIRES: mu held.
-func (c *Client) sparePrefetch(n Settlement) uint64 {
+// needsAck reports whether deliveries may soon wait for a settlement. REQUIRES: mu held, and the
+// settlement's messages still count as unacked.
+func (c *Client) needsAck(n Settlement) bool {
 	ch := c.mu.channels[n.Channel]
-	if ch == nil || ch.prefetch > 0 {
-		return 0 // A channel's shared prefetch may also cover the queues of other groups.
+	if ch == nil || ch.prefetch > 0 { // A channel's shared prefetch also covers other queues.
+		return true
 	}
-	switch f := c.mu.consumers.all[ch.by[n.Queue]]; {
-	case f == nil:
-		return 0 // The messages came from basic.get, or from several consumers.
-	case f.NoAck:
-		return 0 // Credit follows at once.
-	case f.Prefetch == 0:
-		return maxHeld
-	default:
-		return uint64(f.Prefetch / prefetchShare)
+	f := c.mu.consumers.all[ch.by[n.Queue]] // This is nil for basic.get, and for several consumers.
+	if f == nil || f.NoAck {
+		return true
 	}
+	most, held := min(uint64(cmp.Or(f.Prefetch, math.MaxUint32)/2), maxHeld), c.mu.held.messages
+	return held >= most || ch.unacked[n.Queue].Exceeds(most-held)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// ackingClient is a Client whose consumer has received 200 messages from another broker.
+// ackingClient is a Client with a consumer, whose leader is another broker.
 type ackingClient struct {
 	*clientUnderTest
-	acked  entry.MessageID
-	timers []func()
+	delivered entry.MessageID
+	timers    []func()
 }
 
 func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
@@ -27,21 +27,24 @@ func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
 	}
 	u.ledBy("b2", 1)
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 1, Prefetch: prefetch}, &Receiver{Deliver: func([]queue.Delivery, uint32) {}}, func(error) {})
-	var deliveries []queue.Delivery
-	for id := range entry.MessageID(200) {
-		deliveries = append(deliveries, queue.Delivery{Consumer: 1, Channel: 1, Queue: 1, Message: id + 1})
-	}
-	u.Receive("b2", &Message{Kind: MsgDeliver, Term: 1, Deliveries: deliveries})
 	return u
 }
 
-// ack acks the next n messages, each with a submission of its own.
+// deliver delivers the next n messages.
+func (u *ackingClient) deliver(n int) {
+	for range n {
+		u.delivered++
+		u.Receive(u.Leader(), &Message{Kind: MsgDeliver, Term: 1, Deliveries: []queue.Delivery{{Consumer: 1, Channel: 1, Queue: 1, Message: u.delivered}}})
+	}
+}
+
+// ack delivers and acks n messages, one after another.
 func (u *ackingClient) ack(n int) {
 	for range n {
-		u.acked++
+		u.deliver(1)
 		u.Submit(&Submission{
 			Ops: raftgroup.TakeOps(), MayLinger: true, NoTimeout: true,
-			Settlements: []Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: u.acked, Last: u.acked}}}},
+			Settlements: []Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: u.delivered, Last: u.delivered}}}},
 		})
 	}
 }
@@ -71,7 +74,7 @@ func TestAcksThatFollowCloselyAreSentTogether(t *testing.T) {
 	u.expectSent(6)
 	u.ack(1)
 	u.CloseChannel(1, func() {})
-	u.expectSent(8) // The last one requeues the channel's other messages.
+	u.expectSent(7)
 }
 
 func TestRareAcksAreSentAtOnce(t *testing.T) {
@@ -86,13 +89,17 @@ func TestRareAcksAreSentAtOnce(t *testing.T) {
 	}
 }
 
-func TestHeldAcksTakeOnlyASmallShareOfThePrefetch(t *testing.T) {
+func TestAcksAreHeldOnlyWhileHalfOfThePrefetchIsFree(t *testing.T) {
 	for _, c := range []struct {
 		prefetch, shared uint32
-		held             int
-	}{{1, 0, 0}, {7, 0, 0}, {8, 0, 1}, {100, 0, 12}, {5000, 0, 64}, {0, 0, 64}, {100, 100, 0}} {
+		inProgress, held int // deliveries that stay unacked, and the acks that may be held beside them
+	}{
+		{1, 0, 0, 0}, {2, 0, 0, 1}, {16, 0, 0, 8}, {16, 0, 5, 3}, {16, 0, 15, 0},
+		{5000, 0, 0, maxHeld}, {0, 0, 0, maxHeld}, {0, 0, 1000, 0}, {100, 100, 0, 0},
+	} {
 		u := newAckingClient(t, c.prefetch)
 		u.Limit(1, c.shared)
+		u.deliver(c.inProgress)
 		u.ack(1)
 		for sent := 1; sent < 3; sent += c.held + 1 {
 			u.ack(c.held)
@@ -111,3 +118,19 @@ func TestHeldAcksGoToTheNextLeader(t *testing.T) {
 	u.timers[0]()
 	u.expectSent(3)
 }
+
+func TestHeldAcksWaitForRoomOnTheLink(t *testing.T) {
+	u := newAckingClient(t, 0)
+	u.ack(3)
+	open := u.Remote
+	u.Remote = fullLink{open}
+	u.timers[0]()
+	u.expectSent(1)
+	u.Remote = open
+	u.Writable("b2")
+	u.expectSent(3)
+}
+
+type fullLink struct{ Remote }
+
+func (fullLink) Room(string, int) bool { return false }
