@@ -16,8 +16,8 @@ import (
 // Until the leader has an ack, the acked message counts against its consumer's prefetch. So acks are
 // held only while at least half of that prefetch is free.
 const (
-	// AckHold is how long after sending acks the Client holds further ones.
-	AckHold = 5 * time.Millisecond
+	// ackHold is how long after sending acks the Client holds further ones.
+	ackHold = 5 * time.Millisecond
 	// maxHeld bounds the sum of a consumer's unacked messages and the held acks.
 	maxHeld = 64
 )
@@ -36,7 +36,7 @@ func (c *Client) hold(s *Submission) bool {
 		return false
 	}
 	if !s.since.Before(h.until) || slices.ContainsFunc(s.Settlements, c.needsAck) {
-		h.until = s.since.Add(AckHold)
+		h.until = s.since.Add(ackHold)
 		return false
 	}
 	for _, n := range s.Settlements {
@@ -47,7 +47,7 @@ func (c *Client) hold(s *Submission) bool {
 		c.AfterFunc(h.until.Sub(s.since), func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			h.timerSet, h.until = false, c.Now().Add(AckHold)
+			h.timerSet, h.until = false, c.Now().Add(ackHold)
 			c.sendWaiting()
 		})
 	}

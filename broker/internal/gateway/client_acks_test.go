@@ -20,8 +20,8 @@ type ackingClient struct {
 func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
 	u := &ackingClient{clientUnderTest: newClientUnderTest(t, 3)}
 	u.AfterFunc = func(d time.Duration, f func()) {
-		if d <= 0 || d > AckHold {
-			t.Errorf("a timer is set for %v, want at most %v", d, AckHold)
+		if d <= 0 || d > ackHold {
+			t.Errorf("a timer is set for %v, want at most %v", d, ackHold)
 		}
 		u.timers = append(u.timers, f)
 	}
@@ -64,7 +64,7 @@ func TestAcksThatFollowCloselyAreSentTogether(t *testing.T) {
 	if len(u.timers) != 1 {
 		t.Fatalf("%d timers are set, want 1", len(u.timers))
 	}
-	u.clock = u.clock.Add(AckHold)
+	u.clock = u.clock.Add(ackHold)
 	u.timers[0]()
 	u.expectSent(4)
 
@@ -82,7 +82,7 @@ func TestRareAcksAreSentAtOnce(t *testing.T) {
 	for i := range 3 {
 		u.ack(1)
 		u.expectSent(i + 1)
-		u.clock = u.clock.Add(AckHold)
+		u.clock = u.clock.Add(ackHold)
 	}
 	if len(u.timers) > 0 {
 		t.Errorf("%d timers are set, want none", len(u.timers))

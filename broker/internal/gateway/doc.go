@@ -86,7 +86,7 @@
 //  1. Both brokers are alive. The Server suspends the session: its consumers get nothing and
 //     keep their unacked messages. Other sessions are not affected.
 //  2. When the link is restored, the Client sends MsgHello and resumes as above. If it hasn't done so
-//     after RemindAfter, the Server asks it to.
+//     after remindAfter, the Server asks it to.
 //  3. A delivery that the Client has neither reported as unacked nor settled was lost in
 //     transit. It is delivered again to the same consumer, in order and
 //     not marked as redelivered.

@@ -16,8 +16,8 @@ const (
 	maxBacklog = 1 << 14
 	// SuspendTimeout is how long a session may stay suspended before its messages are requeued.
 	SuspendTimeout = 5 * time.Second
-	// RemindAfter is how long a session is suspended before the Server asks its Client to resume.
-	RemindAfter = time.Second
+	// remindAfter is how long a session is suspended before the Server asks its Client to resume.
+	remindAfter = time.Second
 )
 
 // ErrOneCopy is returned for a leadership transfer in a group with only one copy.

@@ -185,7 +185,7 @@ func TestAGatewayResumesAfterALateReportOfABrokenLink(t *testing.T) {
 	b2.Submit(&gateway.Submission{Ops: publishOps(), Done: func(o raftgroup.Outcome) { confirmed = o.Err == nil }})
 	u.OnLoop(func() { u.LinkBroken(b2.name) })
 	b2.expect("")
-	u.clock = u.clock.Add(gateway.RemindAfter)
+	u.clock = u.clock.Add(gateway.SuspendTimeout / 2)
 	u.run()
 	b2.Tick()
 	b2.expect("1")
