@@ -77,7 +77,7 @@ func serverOptions(c Config) (*server.Options, error) {
 		Host: "127.0.0.1", Port: server.RANDOM_PORT,
 		NoSigs: true, NoSystemAccount: true,
 		AuthTimeout: handshakeTime.Seconds(), // With the default of 2 s, a pause of the machine would fail the broker's start.
-		MaxPayload: int32(c.MaxPayload),
+		MaxPayload:  int32(c.MaxPayload),
 		// The server closes a client connection that has more than MaxPending bytes pending, and stalls
 		// publishers at three quarters of that limit. Config.Transit keeps traffic far below the limit.
 		MaxPending: 4*maxBrokers*int64(c.Transit+c.MaxPayload) + 64*mebibyte,
