@@ -3,6 +3,8 @@ package queue
 import (
 	"cmp"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // A queue with a single active consumer delivers only to the consumer that attached first. When
@@ -41,6 +43,12 @@ func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 		return c.Consumer.Precedence
 	}
 	return 0
+}
+
+// ActiveElsewhere reports whether a queue's single active consumer belongs to another channel.
+func (d *Dispatcher) ActiveElsewhere(q entry.QueueID, ch ChannelID) bool {
+	dq := d.find(q)
+	return dq != nil && dq.active != nil && dq.active.Channel != ch
 }
 
 // NewlyActive calls fn for each consumer that Detach or Recovered has made active since the last

@@ -123,9 +123,11 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	if len(held) == 0 {
 		return nil
 	}
-	// Refuse all messages if the queue is relocating and the session may have been dropped. The
-	// messages may then already have been copied to the queue's new group.
-	if refused = held; !g.state.Departed(q) || !g.MayBeReassigned(s.gateway.ID()) {
+	// A session that may have been dropped gets no message back from two kinds of queues. A relocating
+	// queue may already have copied the messages to its new group. And if another consumer has become
+	// the single active one, only that consumer may get messages.
+	taken := g.state.Departed(q) || g.dispatcher.ActiveElsewhere(q, channel)
+	if refused = held; !taken || !g.MayBeReassigned(s.gateway.ID()) {
 		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
 	}
 	if len(refused) == 0 {

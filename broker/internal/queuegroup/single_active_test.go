@@ -47,3 +47,26 @@ func TestPromotedConsumerStaysActiveAfterLeaderChange(t *testing.T) {
 	b1.expect("")
 	b2.expect("2")
 }
+
+// The former consumer's broker may still hold deliveries that it has not written to the socket.
+func TestADismissedActiveConsumerGetsNoMessageBack(t *testing.T) {
+	const single = linkQueue + 1
+	u := newLeaderUnderTest(t, "b1", "b2")
+	b1, b2 := u.peers[0], u.peers[1]
+	b1.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), single, queue.Settings{Vhost: "/", Name: "single", SingleActive: true})})
+	u.run()
+	from := func(c *queue.Consumer) { c.Queue = single }
+	b2.consume(2, from)
+	b1.consume(1, from, prefetch(1))
+	for range 2 {
+		b1.Submit(&gateway.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{single}, nil, nil, []byte{0, 0}, 1), 'x')})
+	}
+	b2.expect("1 2")
+	b2.resets()
+	u.BrokerLost(b2.name)
+	b1.expect("1r")
+	b2.returns()
+	if held := b2.Unacked(b2.holder, single); !held.Empty() {
+		t.Errorf("the former consumer keeps the messages %v, want none", held.Ranges())
+	}
+}
