@@ -83,15 +83,16 @@ func TestARouteStaysCutAfterABrokerRestarts(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	w := c.wire()
 	c.startAll()
+	downs := c.live["b1"].count("down", "b2") // On a busy machine, a peer may have been down already.
 	w.between("b1", "b2", wireCut)
-	c.live["b1"].awaitCount(t, "down", "b2", 1)
-	ups := c.live["b3"].count("up", "b2")
+	c.live["b1"].awaitCount(t, "down", "b2", downs+1)
+	ups, upsBehindCut := c.live["b3"].count("up", "b2"), c.live["b1"].count("up", "b2")
 	c.stop("b2")
 	c.start("b2")
 	c.live["b3"].awaitCount(t, "up", "b2", ups+1)
 	c.live["b2"].awaitUp(t, "b3")
-	if n := c.live["b1"].count("up", "b2"); n != 1 {
-		t.Errorf("b1 saw b2 come up %d times, want 1", n)
+	if n := c.live["b1"].count("up", "b2"); n != upsBehindCut {
+		t.Errorf("b1 saw b2 come up %d times, want %d", n, upsBehindCut)
 	}
 }
 
