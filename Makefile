@@ -30,7 +30,7 @@ DURATION ?= 10m
 TIMES ?= 10
 MESSAGES ?= 1000000
 # make upgrade: the commit of the last release.
-LAST_RELEASE ?= 5636643
+LAST_RELEASE ?= 1c9a803e
 # make limits, make migration, make delays, make race: all, or short.
 PLAY ?= all
 # make migration-4: the version of RabbitMQ, and the directory that it is installed into.
