@@ -48,7 +48,7 @@ var arrows = []forbidden{
 var harness = []string{"internal/systemtest", "internal/lint"}
 
 // testHelpers are packages that only tests may import.
-var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testsupport/testcert", "internal/testsupport/testdns"}
+var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testsupport"}
 
 // embedders are the packages that let SDK users run an in-process broker in their own tests. All
 // other packages under client/ reach brokers only over the network.
@@ -103,7 +103,7 @@ func checkPure(t *testing.T, s source, imported string) {
 	if imported == "testing" && !within(s.room, harness...) && !within(s.room, testHelpers...) {
 		t.Errorf("%s: production code imports testing", s.path)
 	}
-	if helper, own := strings.CutPrefix(imported, module+"/"); own && within(helper, testHelpers...) && !within(s.room, harness...) {
+	if helper, own := strings.CutPrefix(imported, module+"/"); own && within(helper, testHelpers...) && !within(s.room, harness...) && !within(s.room, testHelpers...) {
 		t.Errorf("%s: production code imports %s, which is for tests", s.path, helper)
 	}
 }
