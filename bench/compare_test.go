@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -18,33 +16,16 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// built records the build of the mirrormq program. All tests that start brokers share one build.
-var built struct {
-	once sync.Once
-	dir  string // removed by TestMain
-	err  error
-}
-
+// program returns the mirrormq program, for the tests that start brokers.
 func program(t *testing.T) string {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts brokers")
 	}
-	built.once.Do(func() {
-		if built.dir, built.err = os.MkdirTemp("", "mirrormq-bench-test-"); built.err != nil {
-			return
-		}
-		out, err := exec.Command("go", "build", "-o", built.dir, "../cli").CombinedOutput()
-		if err != nil {
-			built.err = fmt.Errorf("build: %w: %s", err, out)
-		}
-	})
-	if built.err != nil {
-		t.Fatal(built.err)
-	}
-	return filepath.Join(built.dir, "cli")
+	return systemtest.Binary(t)
 }
 
 // compare runs the compare command and returns its JSON output. It checks that the brokers leave no
@@ -148,9 +129,7 @@ func TestCompareAFailover(t *testing.T) {
 
 func TestCompareWithRabbitMQ(t *testing.T) {
 	t.Parallel()
-	if os.Getenv("CI") == "" {
-		t.Skip("takes half a minute: set CI to run it")
-	}
+	systemtest.Suite(t)
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		t.Skip(err)
 	}

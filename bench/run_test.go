@@ -2,7 +2,6 @@ package bench
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -16,10 +15,7 @@ import (
 
 func TestMain(m *testing.M) {
 	cli.HelpFlag = nil // Each command writes to this global, and tests run commands in parallel.
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
-		_ = os.RemoveAll(built.dir) // The path is empty if no test built the program.
-		os.Exit(status)
-	}))
+	goleak.VerifyTestMain(m)
 }
 
 func TestACountedRunSendsEachMessageOnceAndVerifiesIt(t *testing.T) {

@@ -1,14 +1,16 @@
 // This command starts a broker in a temporary directory, runs another command against the broker,
 // and stops the broker:
 //
-//	go run ./internal/launch/with -broker mirrormq -binary ./mirrormq -- internal/systemtest/smoke/run
+//	go run ./internal/launch/with -broker mirrormq -- internal/systemtest/smoke/run
 //
+// MIRRORMQ names the mirrormq program; the default is ./mirrormq.
 // The other command sees AMQP_URL, HTTP_URL, BROKER (the broker's name), BROKER_PID and BROKER_DATA.
 // This command exits with the other command's status. If the status is not 0, this command first
 // prints the end of the broker's output. Status 77 means that the broker's program is not installed.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -32,7 +34,6 @@ func main() { os.Exit(run()) }
 func run() int {
 	var (
 		broker = flag.String("broker", "mirrormq", "broker to start: mirrormq or rabbitmq")
-		binary = flag.String("binary", "./mirrormq", "path of the mirrormq program")
 		dir    = flag.String("dir", "", "directory for the broker's files (default: a temporary one, removed)")
 		config launch.Config
 	)
@@ -49,7 +50,7 @@ func run() int {
 		return 2
 	}
 	programs := map[string]launch.Program{
-		"mirrormq": launch.MirrorMQ{Binary: *binary},
+		"mirrormq": launch.MirrorMQ{Binary: cmp.Or(os.Getenv("MIRRORMQ"), "./mirrormq")},
 		"rabbitmq": launch.RabbitMQ{},
 	}
 	program, ok := programs[*broker]

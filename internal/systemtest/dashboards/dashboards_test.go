@@ -3,7 +3,6 @@ package dashboards
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math"
 	"os"
@@ -18,9 +17,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
-
-var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	brokers = 3
@@ -31,15 +29,13 @@ const (
 )
 
 func TestDashboardsMatchClientCounts(t *testing.T) {
-	if *binary == "" {
-		t.Skip("run this test with make dashboards")
-	}
+	systemtest.Suite(t)
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Skip("prometheus is not installed (apt-get install prometheus)")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cluster, err := launch.StartCluster(ctx, launch.MirrorMQ{Binary: *binary}, launch.Config{Dir: t.TempDir(), Args: []string{"--prometheus", "127.0.0.1:0"}}, brokers)
+	cluster, err := launch.StartCluster(ctx, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir(), Args: []string{"--prometheus", "127.0.0.1:0"}}, brokers)
 	must(t, err)
 	t.Cleanup(cluster.Kill)
 	l := &load{counted: make(map[string]int)}

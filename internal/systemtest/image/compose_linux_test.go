@@ -48,9 +48,8 @@ var projects, containers atomic.Int32
 // newProject returns a project with an empty directory. It skips the test if containers can't run.
 func newProject(t *testing.T) *project {
 	t.Helper()
-	if *binary == "" {
-		t.Skip("skipped: run this test with make image")
-	} else if obstacle != "" {
+	systemtest.Suite(t)
+	if obstacle != "" {
 		systemtest.Impossible(t, obstacle)
 	}
 	t.Parallel()

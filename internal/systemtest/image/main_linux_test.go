@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	var err error
 	if dir := os.Getenv(builtIn); dir != "" {
 		err = load(dir)
-	} else if *binary != "" {
+	} else if flag.Lookup("suite").Value.String() == "true" {
 		if obstacle = missing(); obstacle == "" {
 			if err = buildAndEnclose(); err == nil {
 				return
@@ -81,7 +81,8 @@ func buildAndEnclose() error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	build := exec.Command("go", "run", ".", "-out", dir, "-kinds", "image-rabbitmq", "-platforms", "linux/"+runtime.GOARCH, "-binary", *binary)
+	build := exec.Command("go", "run", ".", "-out", dir, "-kinds", "image-rabbitmq", "-platforms", "linux/"+runtime.GOARCH,
+		"-binary", os.Getenv("MIRRORMQ")) // Without a path, packaging builds the program.
 	build.Dir, build.Env = "../../../packaging", append(os.Environ(), "SOURCE_DATE_EPOCH=1700000000")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("packaging: %w\n%s", err, out)

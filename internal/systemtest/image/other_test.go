@@ -9,8 +9,6 @@ import (
 )
 
 func TestTheImage(t *testing.T) {
-	if *binary == "" {
-		t.Skip("skipped: run this test with make image")
-	}
+	systemtest.Suite(t)
 	systemtest.Impossible(t, "this system is not Linux")
 }

@@ -3,7 +3,6 @@ package links
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"sync"
@@ -11,9 +10,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
-
-var binary = flag.String("binary", "", "the path of the mirrormq program; without it the tests are skipped")
 
 // patience limits every wait of a test.
 const patience = 30 * time.Second
@@ -37,7 +35,7 @@ func TestMain(m *testing.M) {
 
 func (s *sharedBroker) start(t *testing.T, program launch.Program, config launch.Config) *launch.Broker {
 	t.Helper()
-	needBinary(t)
+	systemtest.Suite(t)
 	s.once.Do(func() {
 		if s.dir, s.err = os.MkdirTemp("", "links-"); s.err != nil {
 			return
@@ -66,14 +64,6 @@ func (s *sharedBroker) stop() {
 	_ = os.RemoveAll(s.dir) // A leftover temporary directory is harmless.
 }
 
-// needBinary skips the test unless the flag -binary is set.
-func needBinary(t *testing.T) {
-	t.Helper()
-	if *binary == "" {
-		t.Skip("this test starts real brokers: run make links")
-	}
-}
-
 // onRabbitMQ returns a new vhost of the shared RabbitMQ, which also speaks AMQP 1.0.
 func onRabbitMQ(t *testing.T) *site {
 	t.Helper()
@@ -84,7 +74,8 @@ func onRabbitMQ(t *testing.T) *site {
 // onMirrorMQ returns a new vhost of the shared MirrorMQ.
 func onMirrorMQ(t *testing.T) *site {
 	t.Helper()
-	return newSite(t, sharedMirrorMQ.start(t, launch.MirrorMQ{Binary: *binary}, launch.Config{}))
+	systemtest.Suite(t)
+	return newSite(t, sharedMirrorMQ.start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{}))
 }
 
 // bothWays runs a test twice in parallel: with messages that flow from RabbitMQ to MirrorMQ, and the

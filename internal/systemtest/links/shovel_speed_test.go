@@ -11,6 +11,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var speed = flag.Bool("speed", false, "measure the speed of shovels")
@@ -48,7 +49,7 @@ func TestMeasureShovels(t *testing.T) {
 		s.declareQueue("out")
 		return s
 	}
-	ours, plugins := launch.MirrorMQ{Binary: *binary}, launch.Config{HTTP: true, Plugins: []string{"rabbitmq_shovel"}}
+	ours, plugins := launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{HTTP: true, Plugins: []string{"rabbitmq_shovel"}}
 	from, to := start(ours, launch.Config{}), start(ours, launch.Config{})
 	contenders := []*contender{
 		{name: "MirrorMQ's shovel", from: from, to: to, messages: 150_000, start: startShovel},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // The subtests share the old broker. Each migrates a vhost of its own to a broker of its own.
@@ -23,7 +24,7 @@ func TestTheWayBackWorksFromEachStep(t *testing.T) {
 		t.Run(step, func(t *testing.T) {
 			t.Parallel()
 			vhost, old := "from-"+step, &site{t: t, brokers: rabbit.brokers}
-			o := newOperator(t, old, startSite(t, launch.MirrorMQ{Binary: *binary}, 1))
+			o := newOperator(t, old, startSite(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, 1))
 			o.options = append([]string{"--vhost", vhost}, shortWaits...)
 			old.addVhost(vhost)
 			o.addBacklog(vhost, 4, 250)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // killPlan says which side is killed, and in which steps.
@@ -51,7 +52,7 @@ func TestEachSideIsKilledInEachStep(t *testing.T) {
 func migrate(t *testing.T, messages int, kills killPlan, options []string) {
 	needPrograms(t)
 	t.Parallel()
-	o := newOperator(t, startRabbitMQ(t), startSite(t, launch.MirrorMQ{Binary: *binary}, 3))
+	o := newOperator(t, startRabbitMQ(t), startSite(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, 3))
 	o.options = options
 	o.setUp(messages)
 	o.dryRun()

@@ -3,7 +3,6 @@ package migration
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,8 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
-
-var binary = flag.String("binary", "", "the path of the mirrormq program; without it the tests are skipped")
 
 // startTime limits the start of a broker. On a loaded machine, RabbitMQ needs minutes.
 const startTime = 5 * time.Minute
@@ -43,9 +40,7 @@ type site struct {
 // needPrograms skips the test unless it has the binary, RabbitMQ and pika.
 func needPrograms(t *testing.T) {
 	t.Helper()
-	if *binary == "" {
-		t.Skip("this test starts real brokers: run make migration")
-	}
+	systemtest.Suite(t)
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		systemtest.Impossible(t, err.Error())
 	}

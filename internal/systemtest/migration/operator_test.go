@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // operator types `mirrormq migrate`, and watches the migration.
@@ -61,7 +62,7 @@ func (o *operator) begin(args ...string) *command {
 	o.t.Helper()
 	to := strings.ReplaceAll(strings.Join(o.gate.cluster, ","), "//", "//"+guest.String()+"@")
 	c := &command{t: o.t, dir: o.t.TempDir(), ended: make(chan struct{})}
-	c.cmd = exec.CommandContext(o.t.Context(), *binary, append([]string{"migrate", "--to", to}, args...)...)
+	c.cmd = exec.CommandContext(o.t.Context(), systemtest.Binary(o.t), append([]string{"migrate", "--to", to}, args...)...)
 	stdout, err := os.Create(filepath.Join(c.dir, "stdout"))
 	must(o.t, err)
 	defer stdout.Close()

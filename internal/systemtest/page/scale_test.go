@@ -3,7 +3,6 @@ package page
 import (
 	"bufio"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"syscall"
 	"testing"
@@ -11,9 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
-
-var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	queues, connections = 50_000, 5_000
@@ -23,9 +21,7 @@ const (
 
 // TestMeasureAnOrdinaryCluster measures the page on the three working brokers of the screenshots.
 func TestMeasureAnOrdinaryCluster(t *testing.T) {
-	if *binary == "" {
-		t.Skip("skipped: run it with make page-scale")
-	}
+	systemtest.Suite(t)
 	cluster := startScene(t)
 	pass(t, 15*time.Second) // The leaders settle, and the brokers release the memory of their start.
 	measure(t, cluster)
@@ -33,10 +29,8 @@ func TestMeasureAnOrdinaryCluster(t *testing.T) {
 
 // TestMeasureALargeBroker measures the page with many queues and connections.
 func TestMeasureALargeBroker(t *testing.T) {
-	if *binary == "" {
-		t.Skip("skipped: run it with make page-scale")
-	}
-	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: *binary}, launch.Config{Dir: t.TempDir()}, 1)
+	systemtest.Suite(t)
+	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 1)
 	must(t, err)
 	t.Cleanup(cluster.Kill)
 	var many []object

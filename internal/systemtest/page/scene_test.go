@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // longName shows whether a view copes with names that don't fit.
@@ -24,7 +25,7 @@ type object = map[string]any
 // clients can cause. Messages flow until the test ends.
 func startScene(t *testing.T) *launch.Cluster {
 	t.Helper()
-	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: *binary}, launch.Config{Dir: t.TempDir()}, 3)
+	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 3)
 	must(t, err)
 	t.Cleanup(cluster.Kill)
 	define(t, cluster.Brokers[0], topology())

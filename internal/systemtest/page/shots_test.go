@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var stay = flag.Duration("stay", 0, "keep the brokers of the screenshots running for this long afterwards")
@@ -14,9 +15,7 @@ var stay = flag.Duration("stay", 0, "keep the brokers of the screenshots running
 // TestShootEveryView takes screenshots of the page for people to look at. It fails if a view scrolls
 // sideways.
 func TestShootEveryView(t *testing.T) {
-	if *binary == "" {
-		t.Skip("skipped: run it with make page-shots")
-	}
+	systemtest.Suite(t)
 	broker := startScene(t).Brokers[0]
 	t.Logf("the page is at %s", broker.HTTPURL())
 	shots := browser(t, "shots", broker)

@@ -4,7 +4,6 @@ package programs
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"net/http"
 	"strings"
@@ -15,10 +14,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
-
-var binary = flag.String("binary", "", "path of the mirrormq program")
 
 // broker is a broker that keeps its data and its ports when it is started again. The test itself
 // always uses the port without TLS.
@@ -41,7 +39,7 @@ func (b *broker) start(args ...string) {
 	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
 	defer cancel()
 	b.config.Args = args
-	started, err := launch.Start(ctx, launch.MirrorMQ{Binary: *binary}, b.config)
+	started, err := launch.Start(ctx, launch.MirrorMQ{Binary: systemtest.Binary(b.t)}, b.config)
 	must(b.t, err)
 	b.t.Cleanup(started.Kill)
 	b.Broker, b.config = started, started.Config

@@ -24,9 +24,7 @@ var (
 )
 
 func TestFirstPrograms(t *testing.T) {
-	if *binary == "" {
-		t.Skip("run this test with make first-programs")
-	}
+	systemtest.Suite(t)
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()

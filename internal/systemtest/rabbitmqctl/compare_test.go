@@ -2,7 +2,6 @@ package rabbitmqctl
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,21 +16,18 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
-
-var binary = flag.String("binary", "", "path of the mirrormq program")
 
 // callTime limits a call. RabbitMQ's slowest command sleeps for 5 seconds.
 const callTime = 2 * time.Minute
 
 func TestToolsAgreeWithRabbitMQs(t *testing.T) {
-	if *binary == "" {
-		t.Skip("run this test with make rabbitmqctl")
-	}
+	systemtest.Suite(t)
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		t.Skip(err)
 	}
-	theirs, ours := start(t, launch.RabbitMQ{}), start(t, launch.MirrorMQ{Binary: *binary})
+	theirs, ours := start(t, launch.RabbitMQ{}), start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)})
 	calls, differences := readCalls(t), readDifferences(t)
 	if testing.Short() {
 		calls = slices.DeleteFunc(calls, func(c call) bool { return !c.short })
@@ -157,7 +153,7 @@ func (s *side) call(t *testing.T, line string) result {
 	args := strings.Fields(strings.NewReplacer(s.values...).Replace(line))
 	cmd := launch.RabbitMQ{}.Tool(ctx, s.Config, args[0], args[1:]...)
 	if !s.isRabbitMQ() {
-		cmd = exec.CommandContext(ctx, *binary, args...)
+		cmd = exec.CommandContext(ctx, systemtest.Binary(t), args...)
 		cmd.Env = append(os.Environ(), "MIRRORMQ_API=", "MIRRORMQ_DATA="+s.Config.DataDir(), "RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(s.Config.Dir, "enabled_plugins"))
 	}
 	var out, errOut strings.Builder

@@ -1,4 +1,4 @@
-"""Tests celery (Debian python3-celery) with three brokers of ./mirrormq, one of which is killed.
+"""Tests celery (Debian python3-celery) with three brokers of $MIRRORMQ, one of which is killed.
 
 The worker and the application are connected to the broker that dies. Their reply, event
 and control queues are in that broker's memory.
@@ -50,7 +50,7 @@ def start_brokers(directory):
     for i in range(3):
         with open(f"{directory}/b{i + 1}.log", "w") as output:
             brokers.append(subprocess.Popen(
-                ["./mirrormq", "serve", "--name", f"b{i + 1}", "--data", f"{directory}/b{i + 1}", "--cluster", cluster,
+                [os.environ["MIRRORMQ"], "serve", "--name", f"b{i + 1}", "--data", f"{directory}/b{i + 1}", "--cluster", cluster,
                  "--amqp", f"127.0.0.1:{ports[3 + i]}", "--http", f"127.0.0.1:{ports[6 + i]}"],
                 stdout=output, stderr=subprocess.STDOUT))
     for port in ports[6:]:

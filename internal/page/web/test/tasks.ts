@@ -31,7 +31,7 @@ async function prepare(t: TestContext, origin: string, amqp: string): Promise<Br
   }
   await ask("POST", "bindings/%2F/e/dead/q/orders.dead", { routing_key: "" });
   for (const queue of consumed) {
-    const child = spawn(variable("BINARY"), ["consume", queue, "--follow", "--url", amqp], { stdio: "ignore" });
+    const child = spawn(variable("MIRRORMQ"), ["consume", queue, "--follow", "--url", amqp], { stdio: "ignore" });
     t.after(() => child.kill("SIGKILL"));
   }
   for (const [queue, length] of Object.entries(backlogs)) {

@@ -14,7 +14,7 @@ import type { BrokerPage } from "../src/types";
 import { api, open, program, signIn, until, url } from "./browser";
 
 const options = program ? {} : { skip: "there is no Chromium here" };
-const binary = process.env.BINARY ?? "";
+const binary = process.env.MIRRORMQ ?? "";
 const vhost = "views";
 let browser: Browser;
 
@@ -122,7 +122,7 @@ async function proxy(t: TestContext, origin: string): Promise<string> {
   return `http://127.0.0.1:${await listen(server)}/mq`;
 }
 
-const clustered = binary ? options : { skip: "BINARY does not name the mirrormq program" };
+const clustered = binary ? options : { skip: "MIRRORMQ does not name the mirrormq program" };
 
 test("when its broker is killed, a view links to itself on the other brokers", clustered, async (t) => {
   const [b1, b2, b3] = await cluster(t);
