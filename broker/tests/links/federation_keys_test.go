@@ -32,15 +32,15 @@ func TestAnExchangeLinkWorksInEachAckMode(t *testing.T) {
 func TestTheUpstreamQueueHasTheUpstreamsLimits(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line := newCable(t, up.broker)
+	line := up.proxy()
 	down.read("#")
-	down.federate("news", up.uriAt(line.Addr()), `,"expires":1000,"message-ttl":60000,"queue-type":"quorum"`)
+	down.federate("news", up.uriAt(line.Address()), `,"expires":1000,"message-ttl":60000,"queue-type":"quorum"`)
 	queues := bt.Get[[]struct{ Arguments amqp091.Table }](t, up.broker, "queues/up")
 	const want = "[{map[x-expires:1000 x-internal-purpose:federation x-message-ttl:60000 x-queue-type:quorum]}]"
 	if got := fmt.Sprint(queues); got != want {
 		t.Errorf("the upstream's queues have the arguments %s, want %s", got, want)
 	}
-	line.cut(true)
+	line.Break()
 	bt.Eventually(t, "the queue to expire, and its exchange with it", func() bool {
 		return len(up.helpers("queues"))+len(up.helpers("exchanges")) == 0
 	})
@@ -51,9 +51,10 @@ func TestTheUpstreamQueueHasTheUpstreamsLimits(t *testing.T) {
 func TestAnUpstreamWithoutTheExchangeTypeGetsAFanout(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line := newChangingCable(t, up.broker, func(sent io.Reader) io.Reader { return unknownType{sent} })
+	line := up.proxy()
+	line.Rewrite(func(sent io.Reader) io.Reader { return unknownType{sent} })
 	deliveries := down.read("#")
-	down.federate("news", up.uriAt(line.Addr()), "")
+	down.federate("news", up.uriAt(line.Address()), "")
 	if list := fmt.Sprint(bt.Get[[]struct{ Name, Type string }](t, up.broker, "exchanges/up")); !strings.Contains(list, ":news A fanout}") {
 		t.Errorf("the upstream has the exchanges %s, want an internal exchange of the type fanout", list)
 	}

@@ -83,12 +83,12 @@ func TestQueuesFederatedBothWaysFollowTheConsumer(t *testing.T) {
 func TestAnIdleQueueLinkNoticesALostConnection(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line := newCable(t, up.broker)
+	line := up.proxy()
 	down.Declare("jobs", nil)
-	down.federate("jobs", up.uriAt(line.Addr()), "")
-	line.cut(true)
+	down.federate("jobs", up.uriAt(line.Address()), "")
+	line.Break()
 	down.awaitLink(httpapi.LinkTerminated, "")
-	line.cut(false)
+	line.Heal()
 	up.PublishRange("jobs", 0, 3)
 	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
 }

@@ -2,12 +2,9 @@ package links
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -15,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // site is a vhost with the topic exchange "news", and a client in that vhost.
@@ -44,9 +42,9 @@ func twoSites(t *testing.T) (up, down *site) {
 	return newSite(t, b, "up"), newSite(t, b, "down")
 }
 
-func (s *site) uri() string { return s.uriAt(s.broker.AMQPAddr()) }
+func (s *site) uri() string { return s.uriAt(s.broker.AMQPAddr().String()) }
 
-func (s *site) uriAt(address net.Addr) string {
+func (s *site) uriAt(address string) string {
 	return fmt.Sprintf("amqp://guest:guest@%s/%s", address, s.vhost)
 }
 
@@ -167,58 +165,5 @@ func hopsOf(d amqp091.Delivery, field string) string {
 	return strings.Join(values, " ")
 }
 
-// cable forwards connections to a broker, unless it is cut.
-type cable struct {
-	net.Listener
-	mu    sync.Mutex
-	isCut bool
-	open  []net.Conn
-}
-
-func newCable(t *testing.T, b *broker.Broker) *cable {
-	return newChangingCable(t, b, func(sent io.Reader) io.Reader { return sent })
-}
-
-// newChangingCable returns a cable that passes the clients' bytes through change.
-func newChangingCable(t *testing.T, b *broker.Broker, change func(io.Reader) io.Reader) *cable {
-	c, address := &cable{Listener: bt.ListenLoopback(t)}, b.AMQPAddr().String()
-	var goroutines sync.WaitGroup
-	goroutines.Go(func() {
-		for near, err := c.Accept(); err == nil; near, err = c.Accept() {
-			far, err := net.Dial("tcp", address)
-			if err != nil {
-				near.Close()
-				continue
-			}
-			c.mu.Lock()
-			c.open = append(c.open, near, far)
-			c.closeIfCut()
-			c.mu.Unlock()
-			goroutines.Go(func() { io.Copy(near, far); near.Close() })
-			goroutines.Go(func() { io.Copy(far, change(near)); far.Close() })
-		}
-	})
-	t.Cleanup(func() {
-		c.Close()
-		c.cut(true)
-		goroutines.Wait()
-	})
-	return c
-}
-
-func (c *cable) cut(isCut bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.isCut = isCut
-	c.closeIfCut()
-}
-
-// REQUIRES: mu held.
-func (c *cable) closeIfCut() {
-	if c.isCut {
-		for _, conn := range c.open {
-			conn.Close()
-		}
-		c.open = nil
-	}
-}
+// proxy returns a proxy in front of the site's broker.
+func (s *site) proxy() *proxy.Proxy { return proxy.Start(s.T, s.broker.AMQPAddr().String()) }

@@ -18,14 +18,14 @@ import (
 func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line, deliveries := newCable(t, up.broker), down.read("a.*")
-	down.federate("news", up.uriAt(line.Addr()), "")
+	line, deliveries := up.proxy(), down.read("a.*")
+	down.federate("news", up.uriAt(line.Address()), "")
 	down.Bind("reader", "old", "news")
 	up.awaitKeys("a.*", "old")
 	up.tell("a.1 unwanted old")
 	expectWords(t, deliveries, "a.1 old")
 
-	line.cut(true)
+	line.Break()
 	down.awaitLink(httpapi.LinkTerminated, "")
 	up.tell("a.2 a.3")
 	bt.Must(t, down.QueueUnbind("reader", "old", "news", nil))
@@ -33,7 +33,7 @@ func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	// A link leaves an exchange like this behind if it is cut while it replaces its internal exchange.
 	const queue = "federation: news -> b1:down:news"
 	bt.Must(t, up.ExchangeDeclare(queue+" B", "fanout", true, true, true, false, nil))
-	line.cut(false)
+	line.Heal()
 	down.awaitLink(httpapi.LinkRunning, "")
 	up.awaitKeys("a.*", "new")
 	up.tell("new")
@@ -206,27 +206,27 @@ func TestAClusterHasOneLinkAndOneUpstreamQueue(t *testing.T) {
 func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line, deliveries := newCable(t, up.broker), down.read("#")
+	line, deliveries := up.proxy(), down.read("#")
 	kept := newSite(t, up.broker, "kept")
 	kept.federate("news", up.uri(), `,"resource-cleanup-mode":"never"`)
 	kept.change("DELETE", "policies/VHOST/federate", "")
 
 	// The same upstream gets another name and another address, while messages wait.
-	down.federate("news", up.uriAt(line.Addr()), "")
-	line.cut(true)
+	down.federate("news", up.uriAt(line.Address()), "")
+	line.Break()
 	down.awaitLink(httpapi.LinkTerminated, "")
 	up.tell("waiting")
-	other := newCable(t, up.broker)
-	down.putUpstream("renamed", up.uriAt(other.Addr()), "")
+	other := up.proxy()
+	down.putUpstream("renamed", up.uriAt(other.Address()), "")
 	down.putPolicy("^news$", `"federation-upstream":"renamed"`)
-	line.cut(false)
+	line.Heal()
 	expectWords(t, deliveries, "waiting")
 
 	// The link is removed while the upstream is unreachable.
-	other.cut(true)
+	other.Break()
 	down.awaitLink(httpapi.LinkTerminated, "")
 	down.change("DELETE", "parameters/federation-upstream/VHOST/renamed", "")
-	other.cut(false)
+	other.Heal()
 	bt.Eventually(t, "only the queue and the exchange that must never be deleted", func() bool {
 		return slices.Equal(up.helpers("queues"), []string{"federation: news -> b1:kept:news"}) && len(up.helpers("exchanges")) == 1
 	})
@@ -236,13 +236,13 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 func TestARenamedClusterEmptiesItsOldUpstreamQueue(t *testing.T) {
 	t.Parallel()
 	up, down := twoSites(t)
-	line, deliveries := newCable(t, up.broker), down.read("#")
-	down.federate("news", up.uriAt(line.Addr()), "")
-	line.cut(true)
+	line, deliveries := up.proxy(), down.read("#")
+	down.federate("news", up.uriAt(line.Address()), "")
+	line.Break()
 	down.awaitLink(httpapi.LinkTerminated, "")
 	up.tell("first second")
 	down.change("PUT", "cluster-name", `{"name":"east"}`)
-	line.cut(false)
+	line.Heal()
 	expectWords(t, deliveries, "first second")
 	bt.Eventually(t, "only the queue with the new name", func() bool {
 		return slices.Equal(up.helpers("queues"), []string{"federation: news -> east:down:news"})

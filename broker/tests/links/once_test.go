@@ -14,7 +14,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // onceRig is a shovel from the queue "in" of one broker to the queue "out" of another. The shovel runs
@@ -26,7 +26,7 @@ type onceRig struct {
 	address, data, fsync string
 	destinationData      string
 	owner                string // the credentials with which shovelTo creates or changes the shovel; "" for guest
-	wire                 *testcluster.Wire
+	wire                 *proxy.Proxy
 }
 
 // newOnceRig starts the brokers. The queue "in" does not exist yet.
@@ -34,8 +34,7 @@ func newOnceRig(t *testing.T, fsync string) *onceRig {
 	r := &onceRig{t: t, address: bt.FreeAddress(t), data: t.TempDir(), fsync: fsync, destinationData: t.TempDir()}
 	r.startSource()
 	r.startDestination()
-	r.wire = bt.ValueOf[*testcluster.Wire](t)(testcluster.NewWire("127.0.0.1", r.address))
-	t.Cleanup(r.wire.Close)
+	r.wire = proxy.Start(t, r.address)
 	return r
 }
 
@@ -77,11 +76,11 @@ func (r *onceRig) passWithoutAcks(messages ...amqp091.Publishing) {
 	r.t.Helper()
 	r.shovelTo("queue", "out")
 	r.awaitRunning()
-	r.wire.Set(testcluster.Silent, testcluster.Passes)
+	r.wire.Set(proxy.Silent, proxy.Passes)
 	bt.NewClient(r.t, r.source).PublishConfirmed("in", messages...)
 	out := bt.NewClient(r.t, r.destination)
 	bt.Eventually(r.t, "the messages to arrive", func() bool { return out.Messages("out") == len(messages) })
-	r.wire.Set(testcluster.Broken, testcluster.Broken)
+	r.wire.Break()
 	in := bt.NewClient(r.t, r.source)
 	bt.Eventually(r.t, "the source to requeue the messages", func() bool { return in.Messages("in") == len(messages) })
 }
@@ -90,7 +89,7 @@ func (r *onceRig) passWithoutAcks(messages ...amqp091.Publishing) {
 func (r *onceRig) finish(bodies string) {
 	r.t.Helper()
 	bt.NewClient(r.t, r.source).PublishConfirmed("in", bt.Texts(bodies)...)
-	r.wire.Set(testcluster.Passes, testcluster.Passes)
+	r.wire.Heal()
 	bt.AwaitEmpty(r.t, r.source, "in")
 }
 
@@ -171,7 +170,7 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 				r.restartSource(r.t.TempDir())
 				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
 				r.finish("x y")
-				r.wire.Set(testcluster.Broken, testcluster.Broken)
+				r.wire.Break()
 				r.restartSource(r.t.TempDir())
 				bt.RestoreTo(r.t, r.source, "", saved, http.StatusOK)
 			}
@@ -252,7 +251,7 @@ func TestAQueueThatMissedALinksMessageGetsItAfterAMove(t *testing.T) {
 			in.PublishConfirmed("in", bt.Texts("a")...)
 			r.shovelTo("exchange", "amq.fanout")
 			bt.Eventually(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
-			r.wire.Set(testcluster.Broken, testcluster.Broken)
+			r.wire.Break()
 			bt.Eventually(t, "the source to requeue the message", func() bool { return in.Messages("in") == 1 })
 			r.moveAndMakeRoom(queues, out)
 			r.finish("")

@@ -2,11 +2,7 @@ package migration
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -15,6 +11,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // bridged returns the figures of one queue, or zero.
@@ -142,87 +139,23 @@ func TestMoreQueuesThanChannelsTakeTurns(t *testing.T) {
 	}
 }
 
-// cutter is a TCP proxy that can drop what its clients send, and close its connections.
-type cutter struct {
-	deaf atomic.Bool
-	mu   struct {
-		sync.Mutex
-		sockets []net.Conn
-	}
-}
-
-// cutterTo puts a cutter between the migration and the old broker's AMQP port.
-func cutterTo(s *sides) *cutter {
-	c, listener := new(cutter), bt.ListenLoopback(s.t)
-	s.source.URIs = []string{"amqp://guest:guest@" + listener.Addr().String()}
-	var goroutines sync.WaitGroup
-	accepted := make(chan struct{})
-	go func() {
-		defer close(accepted)
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			server, err := net.Dial("tcp", s.old.AMQPAddr().String())
-			if err != nil {
-				client.Close()
-				continue
-			}
-			c.mu.Lock()
-			c.mu.sockets = append(c.mu.sockets, client, server)
-			c.mu.Unlock()
-			goroutines.Go(func() { _, _ = io.Copy(client, server); client.Close() })
-			goroutines.Go(func() { _, _ = io.Copy(unlessDeaf{server, c}, client); server.Close() })
-		}
-	}()
-	s.t.Cleanup(func() {
-		listener.Close()
-		<-accepted
-		c.cut()
-		goroutines.Wait()
-	})
-	return c
-}
-
-func (c *cutter) cut() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, socket := range c.mu.sockets {
-		socket.Close()
-	}
-	c.mu.sockets = nil
-	c.deaf.Store(false)
-}
-
-type unlessDeaf struct {
-	to     io.Writer
-	cutter *cutter
-}
-
-func (w unlessDeaf) Write(p []byte) (int, error) {
-	if w.cutter.deaf.Load() {
-		return len(p), nil
-	}
-	return w.to.Write(p)
-}
-
 func TestLostAcksAreFlaggedAndCounted(t *testing.T) {
 	t.Parallel()
 	const messages = 30
 	s := startSides(t)
 	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
 	old.Declare("jobs", nil)
-	proxy := cutterTo(s)
+	line := proxy.Start(t, s.old.AMQPAddr().String())
+	s.source.URIs = []string{"amqp://guest:guest@" + line.Address()}
 	s.start()
 	deliveries := here.Subscribe("jobs")
 	bt.Eventually(t, "the bridge's consumer", func() bool {
 		return bt.ValueOf[amqp091.Queue](t)(old.QueueDeclarePassive("jobs", true, false, false, false, nil)).Consumers == 1
 	})
-	proxy.deaf.Store(true)
+	line.Set(proxy.Drops, proxy.Passes)
 	old.PublishRange("jobs", 0, messages)
 	first := bt.Next(t, deliveries)
-	proxy.cut()
+	line.Cut()
 	old.PublishConfirmed("jobs", bt.Texts("end")...)
 	seen, extra := map[string]bool{}, uint64(0)
 	for d := first; string(d.Body) != "end"; d = bt.Next(t, deliveries) {

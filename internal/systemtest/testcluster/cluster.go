@@ -17,6 +17,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // settleTime is how long after a fault a broker still counts as unhealthy, because earlier traffic
@@ -53,7 +54,7 @@ type Cluster struct {
 	Ledger   *Ledger
 
 	config Config
-	wires  map[[2]int]*Wire // keyed by the dialing broker and its target
+	wires  map[[2]int]*proxy.Proxy // keyed by the dialing broker and its target
 	mu     struct {
 		sync.Mutex
 		problems []string
@@ -62,7 +63,7 @@ type Cluster struct {
 
 // Start starts a cluster and returns when all its brokers serve.
 func Start(ctx context.Context, config Config) (*Cluster, error) {
-	c := &Cluster{config: config, Timeline: newTimeline(config.Log), wires: make(map[[2]int]*Wire)}
+	c := &Cluster{config: config, Timeline: newTimeline(config.Log), wires: make(map[[2]int]*proxy.Proxy)}
 	c.Ledger = newLedger(c.Timeline, config.Brokers)
 	host := loopback()
 	addresses := hostAddresses(config.Hosts)
@@ -125,7 +126,7 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 	for _, other := range c.Brokers {
 		address := other.Backbone
 		if other != b && !config.Direct && len(config.Hosts) == 0 {
-			w, err := NewWire(host, other.Backbone)
+			w, err := proxy.Listen(host, other.Backbone)
 			if err != nil {
 				return err
 			}
@@ -279,7 +280,7 @@ func (c *Cluster) Resume(b *Broker) error {
 
 // Cut sets the modes of the wires between b and all other brokers. The first mode applies to bytes
 // that b sends, and the second to bytes that are sent to b.
-func (c *Cluster) Cut(b *Broker, out, in Mode) {
+func (c *Cluster) Cut(b *Broker, out, in proxy.Mode) {
 	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
 }
@@ -287,11 +288,11 @@ func (c *Cluster) Cut(b *Broker, out, in Mode) {
 // Heal undoes Cut.
 func (c *Cluster) Heal(b *Broker) {
 	c.Timeline.Note("%s is connected again", b.Name)
-	c.setWires(b, Passes, Passes)
+	c.setWires(b, proxy.Passes, proxy.Passes)
 	c.Ledger.healed(b.index)
 }
 
-func (c *Cluster) setWires(b *Broker, out, in Mode) {
+func (c *Cluster) setWires(b *Broker, out, in proxy.Mode) {
 	for pair, w := range c.wires {
 		switch b.index {
 		case pair[0]:
@@ -309,8 +310,6 @@ func (c *Cluster) LinksFail() { c.Ledger.faulted(len(c.Brokers)) }
 
 // LinksHeal records that all links work again.
 func (c *Cluster) LinksHeal() { c.Ledger.healed(len(c.Brokers)) }
-
-func (m Mode) String() string { return [...]string{"passes", "broken", "silent"}[m] }
 
 func (c *Cluster) fault(what string, brokers ...*Broker) {
 	for _, b := range brokers {

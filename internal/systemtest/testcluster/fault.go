@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // recoverTime bounds how long clients may stall before a test gives up. It is not a product
@@ -45,12 +46,12 @@ var (
 		func(_ context.Context, c *Cluster, b *Broker) error { return c.Resume(b) },
 	}
 	// CutOff breaks all connections to the other brokers.
-	CutOff = cut("cut off", Broken, Broken)
+	CutOff = cut("cut off", proxy.Broken, proxy.Broken)
 	// The fault Unheard silently blocks traffic in both directions. The fault Mute blocks only the
 	// broker's outgoing traffic, and the fault Deaf only its incoming traffic.
-	Unheard = cut("in a black hole", Silent, Silent)
-	Mute    = cut("mute", Silent, Passes)
-	Deaf    = cut("deaf", Passes, Silent)
+	Unheard = cut("in a black hole", proxy.Silent, proxy.Silent)
+	Mute    = cut("mute", proxy.Silent, proxy.Passes)
+	Deaf    = cut("deaf", proxy.Passes, proxy.Silent)
 )
 
 // The fault named Nothing has no effect. It provides the baseline for measuring stalls.
@@ -146,7 +147,7 @@ func cutRoom(b *Broker) error {
 
 func restart(ctx context.Context, c *Cluster, b *Broker) error { return c.Restart(ctx, b) }
 
-func cut(name string, out, in Mode) Fault {
+func cut(name string, out, in proxy.Mode) Fault {
 	return Fault{
 		name,
 		func(_ context.Context, c *Cluster, b *Broker) error { c.Cut(b, out, in); return nil },

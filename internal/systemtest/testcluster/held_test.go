@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // Regression test: a leader that had lost all its peers requeued the messages that the peers' clients
@@ -49,7 +50,7 @@ func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 			next(fmt.Sprint(i))
 		}
 		for _, b := range c.Brokers {
-			c.Cut(b, Broken, Broken)
+			c.Cut(b, proxy.Broken, proxy.Broken)
 		}
 		r.wait(4 * time.Second)
 		for _, b := range c.Brokers {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 const (
@@ -32,7 +33,7 @@ type site struct {
 	name   string
 	number int
 	// wires lead from this site's link to each broker of the other site.
-	wires []*Wire
+	wires []*proxy.Proxy
 	// confirmed counts the messages of the site's publisher.
 	confirmed atomic.Uint32
 }
@@ -55,9 +56,7 @@ func startSite(t *testing.T, number int, name string, args ...string) *site {
 func (s *site) federateFrom(other *site) {
 	var uris []string
 	for _, b := range other.cluster.Brokers {
-		w, err := NewWire("127.0.0.1", b.AMQP)
-		s.must(err)
-		s.t.Cleanup(w.Close)
+		w := proxy.Start(s.t, b.AMQP)
 		s.wires, uris = append(s.wires, w), append(uris, `"amqp://guest:guest@`+w.Address()+`"`)
 	}
 	s.put("/api/parameters/federation-upstream/%2F/"+other.name, `{"value":{"uri":[%s],"reconnect-delay":1}}`, strings.Join(uris, ","))
@@ -77,7 +76,7 @@ func (s *site) living() *Broker {
 	return s.cluster.Brokers[1]
 }
 
-func (s *site) setWires(there, back Mode) {
+func (s *site) setWires(there, back proxy.Mode) {
 	for _, w := range s.wires {
 		w.Set(there, back)
 	}

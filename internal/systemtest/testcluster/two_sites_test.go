@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 var (
@@ -53,12 +54,12 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 	}
 
 	// The links' brokers die while the sites are connected.
-	victims, killed := sites.killWithUnacked(Passes)
+	victims, killed := sites.killWithUnacked(proxy.Passes)
 	sites.reconnect()
 	sites.awaitTakeover(victims, killed, func(l httpapi.Link) bool { return l.State == httpapi.LinkRunning })
 
 	// The links' brokers die at the start of a cut.
-	victims, killed = sites.killWithUnacked(Silent)
+	victims, killed = sites.killWithUnacked(proxy.Silent)
 	before := [2]uint32{sites[0].confirmed.Load(), sites[1].confirmed.Load()}
 	sites.awaitTakeover(victims, killed, func(httpapi.Link) bool { return true })
 	sites[0].wait(cutTime - time.Since(killed))
@@ -82,11 +83,11 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 // killWithUnacked holds back the links' acks until both links have passed some messages. It then
 // puts the wires that carry deliveries into the given mode, and kills both links' brokers. The next
 // broker of each link gets the unacked messages again.
-func (p sitePair) killWithUnacked(deliveries Mode) (victims [2]*Broker, killed time.Time) {
+func (p sitePair) killWithUnacked(deliveries proxy.Mode) (victims [2]*Broker, killed time.Time) {
 	var links [2]httpapi.Link
 	for i, s := range p {
 		s.awaitLink("passes messages", func(l httpapi.Link) bool { return l.Passed > unackedMessages })
-		s.setWires(Silent, Passes)
+		s.setWires(proxy.Silent, proxy.Passes)
 		links[i] = s.awaitLink("has a status", func(httpapi.Link) bool { return true })
 	}
 	for i, s := range p {
@@ -94,7 +95,7 @@ func (p sitePair) killWithUnacked(deliveries Mode) (victims [2]*Broker, killed t
 	}
 	killed = time.Now()
 	for i, s := range p {
-		s.setWires(Silent, deliveries)
+		s.setWires(proxy.Silent, deliveries)
 		victims[i] = s.killLinkBroker(links[i])
 	}
 	return victims, killed
@@ -103,8 +104,8 @@ func (p sitePair) killWithUnacked(deliveries Mode) (victims [2]*Broker, killed t
 // reconnect drops the bytes that the wires have held back, and lets new connections pass.
 func (p sitePair) reconnect() {
 	for _, s := range p {
-		s.setWires(Broken, Broken)
-		s.setWires(Passes, Passes)
+		s.setWires(proxy.Broken, proxy.Broken)
+		s.setWires(proxy.Passes, proxy.Passes)
 	}
 }
 
