@@ -167,8 +167,9 @@ func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 		_, _ = m.DeleteQueue(told, q, false, false)
 		_ = front.DeleteOwned(told, fmt.Sprint(i))
 	}
-	if submissions, _ := b.Gateways().Get(entry.Topology).Pending(); submissions > 1 {
-		t.Errorf("%d submissions are pending, want at most 1", submissions)
+	// One submission retries all removals. The topology's leader may add one of its own, such as the member list.
+	if submissions, _ := b.Gateways().Get(entry.Topology).Pending(); submissions > 2 {
+		t.Errorf("%d submissions are pending, want at most 2", submissions)
 	}
 	reach()
 	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
