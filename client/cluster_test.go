@@ -2,25 +2,13 @@ package client_test
 
 import (
 	"context"
-	"os"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
-
-// buildDir holds the mirrormq binary, once a test has built it. TestMain removes the directory.
-var buildDir string
-
-// build returns the path of mirrormq, which is built once for all tests.
-var build = sync.OnceValues(func() (_ string, err error) {
-	if buildDir, err = os.MkdirTemp("", "mirrormq-client-test-"); err != nil {
-		return "", err
-	}
-	return testcluster.Build(context.Background(), "..", buildDir)
-})
 
 // startCluster starts three brokers with extra command-line arguments.
 func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
@@ -29,10 +17,7 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 		t.Skip("skipped with -short or -rabbitmq")
 	}
 	dir := t.TempDir()
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := systemtest.Binary(t)
 	starting, cancel := context.WithTimeout(t.Context(), settleTime)
 	defer cancel()
 	cluster, err := testcluster.Start(starting, testcluster.Config{Binary: binary, Dir: dir, Brokers: 3, Args: args})

@@ -33,7 +33,6 @@ func TestMain(m *testing.M) {
 type program struct{ tests *testing.M }
 
 func (p program) Run() int {
-	defer func() { _ = os.RemoveAll(buildDir) }()
 	if !*onRabbitMQ {
 		return p.tests.Run()
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -38,7 +39,7 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 	}
 	t.Logf("seed %d, %d rounds", *seed, *rounds)
 	random := rand.New(rand.NewPCG(*seed, 1))
-	binary := build(t)
+	binary := systemtest.Binary(t)
 	data := t.TempDir()
 	l := newLedger()
 	next := make([]uint64, publishers)
@@ -86,16 +87,6 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 	if confirmed == 0 || settled == 0 {
 		t.Fatal("nothing was confirmed or settled, so this run proves nothing")
 	}
-}
-
-func build(t *testing.T) string {
-	t.Helper()
-	binary := filepath.Join(t.TempDir(), "mirrormq")
-	out, err := exec.Command("go", "build", "-o", binary, "../../..").CombinedOutput()
-	if err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return binary
 }
 
 type broker struct {

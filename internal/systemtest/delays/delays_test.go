@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // spread returns a function that picks random times in a period.
@@ -13,9 +15,7 @@ func spread(from time.Time, period time.Duration) func() time.Time {
 
 // TestMeasureDelays runs its steps one after another, so that they don't disturb each other.
 func TestMeasureDelays(t *testing.T) {
-	if *program == "" {
-		t.Skip("this test needs -binary: run make delays")
-	}
+	systemtest.Suite(t)
 	var readyBytes float64
 	var readyRestart time.Duration
 	perMessage := 10 * time.Microsecond // the time that loading takes; the first step measures it

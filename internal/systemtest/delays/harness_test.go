@@ -19,10 +19,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var (
-	program  = flag.String("binary", "", "the path of the broker")
 	messages = flag.Int("messages", 5_000_000, "the number of delayed messages")
 	window   = flag.Duration("window", 10*time.Minute, "the period in which they are due")
 	burst    = flag.Int("burst", 1_000_000, "the number of messages that are due in the same second")
@@ -74,7 +74,8 @@ func step(t *testing.T, name string, measure func(*broker)) {
 
 func startBroker(t *testing.T, dir string) *broker {
 	b := &broker{t: t, profiler: fmt.Sprint("127.0.0.1:", must(launch.FreePort()))}
-	b.Broker = must(launch.Start(t.Context(), launch.MirrorMQ{Binary: *program}, launch.Config{Dir: dir, Args: []string{"--pprof", b.profiler}}))
+	program := launch.MirrorMQ{Binary: systemtest.Binary(t)}
+	b.Broker = must(launch.Start(t.Context(), program, launch.Config{Dir: dir, Args: []string{"--pprof", b.profiler}}))
 	t.Cleanup(func() { b.Kill() })
 	return b
 }

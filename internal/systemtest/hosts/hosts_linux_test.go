@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -19,15 +20,13 @@ import (
 )
 
 var (
-	play   = flag.Bool("play", false, "run the tests; without this flag they are skipped")
-	long   = flag.Bool("long", false, "make each fault last longer, and run the slow tests")
-	binary = flag.String("binary", "", "use this broker binary instead of building one")
-	watch  = flag.Bool("watch", false, "log the timeline's events as they happen")
+	long  = flag.Bool("long", false, "make each fault last longer, and run the slow tests")
+	watch = flag.Bool("watch", false, "log the timeline's events as they happen")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if !*play || missing() != "" {
+	if flag.Lookup("suite").Value.String() != "true" || missing() != "" {
 		os.Exit(m.Run())
 	}
 	if os.Getenv(enclosedBy) == "" {
@@ -43,21 +42,19 @@ func TestMain(m *testing.M) {
 // runEnclosed builds the broker while the network is still reachable, and then runs the tests in
 // private namespaces.
 func runEnclosed() int {
-	if *binary != "" {
+	if os.Getenv("MIRRORMQ") != "" {
 		return enclose()
 	}
-	dir, err := os.MkdirTemp("", "hosts")
+	root, err := filepath.Abs("../../..")
+	var built string
+	if err == nil {
+		built, err = systemtest.Build(root)
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
-	built, err := testcluster.Build(context.Background(), "../../..", dir)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return enclose("-binary=" + built)
+	return enclose("MIRRORMQ=" + built)
 }
 
 // bed is a test bed: a cluster on separate hosts, with clients on each host.
@@ -74,10 +71,8 @@ type bed struct {
 // newBed makes hosts, without brokers.
 func newBed(t *testing.T, hosts int) *bed {
 	t.Helper()
-	switch lacks := missing(); {
-	case !*play:
-		t.Skip(`skipped: use "make hosts" to run this test`)
-	case lacks != "":
+	systemtest.Suite(t)
+	if lacks := missing(); lacks != "" {
 		systemtest.Impossible(t, "creating separate hosts needs "+lacks)
 	}
 	b := &bed{t: t}
@@ -116,7 +111,7 @@ func start(t *testing.T, brokers int) *bed {
 
 func (b *bed) start(config testcluster.Config) {
 	b.t.Helper()
-	config.Binary, config.Dir = *binary, b.t.TempDir()
+	config.Binary, config.Dir = systemtest.Binary(b.t), b.t.TempDir()
 	if *watch {
 		config.Log = func(event string) { b.t.Log(event) }
 	}

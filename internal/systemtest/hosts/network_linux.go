@@ -150,11 +150,11 @@ func missing() string {
 // enclosedBy is the environment variable that marks a process started by enclose.
 const enclosedBy = "MIRRORMQ_ENCLOSED"
 
-// enclose reruns this program with extra arguments in private namespaces, and returns its exit
+// enclose reruns this program with extra environment variables in private namespaces, and returns its exit
 // status. The namespaces vanish when the child exits.
-func enclose(arguments ...string) int {
-	command := exec.Command("/proc/self/exe", append(os.Args[1:], arguments...)...)
-	command.Env = append(os.Environ(), enclosedBy+"=yes")
+func enclose(variables ...string) int {
+	command := exec.Command("/proc/self/exe", os.Args[1:]...)
+	command.Env = append(append(os.Environ(), enclosedBy+"=yes"), variables...)
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	err := command.Run()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/pods"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
@@ -98,7 +99,7 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 		return nil
 	}
 	b.start(config)
-	inPod := append(config.Hosts[0].Enter, *binary, "status")
+	inPod := append(config.Hosts[0].Enter, systemtest.Binary(t), "status")
 	status, err := exec.Command(inPod[0], inPod[1:]...).CombinedOutput()
 	if err != nil || !strings.Contains(string(status), all[2].Name) {
 		b.must(fmt.Errorf("mirrormq status in a pod returned %v, want output that lists the third broker:\n%s", err, status))

@@ -31,19 +31,6 @@ type broker struct {
 	crowded    bool // true while all cases of TestCases run at once
 }
 
-// build builds the mirrormq binary once for all tests.
-func build(t *testing.T) string {
-	t.Helper()
-	if given := os.Getenv("MIRRORMQ"); given != "" {
-		return given
-	}
-	binary := filepath.Join(t.TempDir(), "mirrormq")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../../..").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return binary
-}
-
 // start starts a broker and waits until it is ready. The test fails if the broker exits early.
 func start(t *testing.T, binary string, bytes int64, args ...string) *broker {
 	t.Helper()

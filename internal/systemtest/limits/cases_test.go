@@ -3,13 +3,11 @@ package limits
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,28 +17,24 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-var play = flag.String("play", "", "short: all cases at once, for a few seconds; all: each case at full size, and the large deployments")
-
-// plays skips the test unless the flag -play selects it. A selected test that can't run fails instead
-// of being skipped.
-func plays(t *testing.T, sizes ...string) {
+// needsFullSize skips a test that has no short form.
+func needsFullSize(t *testing.T) {
 	t.Helper()
-	for _, size := range sizes {
-		if *play == size {
-			return
-		}
+	systemtest.Suite(t)
+	if testing.Short() {
+		t.Skip("skipped with -short")
 	}
-	t.Skip("skipped: run this test with make limits")
 }
 
-// size returns its first argument if the flag -play is "all", and its second argument otherwise.
-func size(all, short int) int {
-	if *play == "all" {
-		return all
+// size returns its second argument with the flag -short, and its first argument otherwise.
+func size(full, short int) int {
+	if testing.Short() {
+		return short
 	}
-	return short
+	return full
 }
 
 // abuse is one way of overloading the broker. It returns an error if the broker fails to limit the
@@ -74,8 +68,8 @@ const maxGap = 10 * time.Second
 
 // TestCases runs each case alone, and then all at once.
 func TestCases(t *testing.T) {
-	plays(t, "short", "all")
-	b := start(t, build(t), 1<<30, "--memory-high-watermark", "410MiB")
+	systemtest.Suite(t)
+	b := start(t, systemtest.Binary(t), 1<<30, "--memory-high-watermark", "410MiB")
 	if err := declareQueues(b, "metered", 1000, 20, false); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +96,7 @@ func TestCases(t *testing.T) {
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 	}
 	for _, c := range cases {
-		if *play == "short" {
+		if testing.Short() {
 			break
 		}
 		t.Run(c.name, func(t *testing.T) {
@@ -350,13 +344,4 @@ func exclusiveQueues(_ context.Context, b *broker) error {
 		return nil
 	}
 	return err
-}
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if *play != "" && *play != "short" && *play != "all" {
-		fmt.Fprintln(os.Stderr, "-play must be short or all")
-		os.Exit(2)
-	}
-	os.Exit(m.Run())
 }

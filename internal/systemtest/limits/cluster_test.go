@@ -13,10 +13,10 @@ import (
 )
 
 // In TestLargeTransactions, a client on each of three brokers commits 50 MiB at a time (6 MiB with
-// -play short), while other clients publish and consume.
+// -short), while other clients publish and consume.
 func TestLargeTransactions(t *testing.T) {
-	plays(t, "short", "all")
-	brokers := startCluster(t, build(t), 3)
+	systemtest.Suite(t)
+	brokers := startCluster(t, systemtest.Binary(t), 3)
 	var bystanders []*bystander
 	for i, b := range brokers {
 		s, err := standBy(t.Context(), b, fmt.Sprint("bystander", i))

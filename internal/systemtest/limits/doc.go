@@ -8,7 +8,7 @@
 // The cases of large_test.go are as large as real deployments, and each gets a broker with 8 GiB.
 // cluster_test.go uses three brokers. vanish_test.go breaks 10,000 connections at once (make vanish).
 //
-// A plain `go test` runs nothing. The flag `-play all` runs everything (make limits); to select cases,
-// add a flag such as `-run Cases/metrics`. CI uses `-play short`, which runs smaller versions of the
+// A plain `go test` runs nothing. The flag `-suite` runs everything (make limits); to select cases,
+// add a flag such as `-run Cases/metrics`. CI uses `-suite -short`, which runs smaller versions of the
 // cases, all at once.
 package limits

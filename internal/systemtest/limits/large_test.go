@@ -37,8 +37,8 @@ func (c *closers) add(connection *amqp.Connection) {
 }
 
 func TestLarge(t *testing.T) {
-	plays(t, "all")
-	binary := build(t)
+	needsFullSize(t)
+	binary := systemtest.Binary(t)
 	for _, c := range large {
 		t.Run(c.name, func(t *testing.T) {
 			b := start(t, binary, 8<<30)

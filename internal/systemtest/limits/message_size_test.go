@@ -7,14 +7,16 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // TestMessagesBeyondMemory sets a size limit of 128 MiB on a broker with 512 MiB of memory. The
 // broker lowers the limit to fit its memory, and so refuses messages of 128 MiB. The broker must
 // survive when many clients publish messages of the largest accepted size.
 func TestMessagesBeyondMemory(t *testing.T) {
-	plays(t, "short", "all")
-	binary := build(t)
+	systemtest.Suite(t)
+	binary := systemtest.Binary(t)
 	b := start(t, binary, 512<<20, "--max-message-size", "128MiB")
 	if b.cage.dir == "" {
 		t.Skip("skipped: without a control group the broker doesn't know its limit")

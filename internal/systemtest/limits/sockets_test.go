@@ -5,14 +5,16 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // TestSilentSockets opens so many sockets that they could exhaust the broker's file limit, and sends
 // nothing on them. The broker's log must still be able to open files, and other clients must be able
 // to connect.
 func TestSilentSockets(t *testing.T) {
-	plays(t, "short", "all")
-	b := startWith(t, build(t), 1<<30, 120)
+	systemtest.Suite(t)
+	b := startWith(t, systemtest.Binary(t), 1<<30, 120)
 	connection, channel, err := b.channel()
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	wire "github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish")
@@ -46,8 +47,8 @@ var vanishCases = []vanishCase{
 // TestClientsVanish resets the connections of many consumers that hold messages, and measures
 // how long other clients of the same groups wait.
 func TestClientsVanish(t *testing.T) {
-	plays(t, "all")
-	binary := build(t)
+	needsFullSize(t)
+	binary := systemtest.Binary(t)
 	for _, c := range vanishCases {
 		t.Run(c.name, func(t *testing.T) {
 			b := start(t, binary, 8<<30, "--groups", "1")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
@@ -30,32 +29,6 @@ type broker struct {
 	output  *bytes.Buffer // safe to read only after the process has exited
 	url     string
 	exited  chan struct{}
-}
-
-// built is the directory that holds the broker binary for all tests.
-var built string
-
-func TestMain(m *testing.M) {
-	m.Run()
-	if built != "" {
-		_ = os.RemoveAll(built)
-	}
-}
-
-// build builds the program, once. Tests call it before they run in parallel.
-func build(t *testing.T) string {
-	t.Helper()
-	if built == "" {
-		dir, err := os.MkdirTemp("", "storagetest")
-		if err != nil {
-			t.Fatal(err)
-		}
-		built = dir
-		if out, err := exec.Command("go", "build", "-o", filepath.Join(dir, "mirrormq"), "../../..").CombinedOutput(); err != nil {
-			t.Fatalf("build: %v\n%s", err, out)
-		}
-	}
-	return filepath.Join(built, "mirrormq")
 }
 
 // start starts a broker, and reports whether it became ready before it exited.

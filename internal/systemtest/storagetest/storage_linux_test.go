@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -31,7 +32,7 @@ func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 		*seed = rand.Uint64()
 	}
 	t.Logf("seed %d", *seed)
-	binary := build(t)
+	binary := systemtest.Binary(t)
 	for name, ballast := range map[string]func(*device) string{
 		"on the device":      func(d *device) string { return filepath.Join(d.room, "ballast") },
 		"in the file system": func(d *device) string { return filepath.Join(d.dir, "ballast") },
@@ -49,7 +50,7 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("skipped: make storage runs it")
 	}
-	binary := build(t)
+	binary := systemtest.Binary(t)
 	for name, killed := range map[string]bool{"without a restart": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -38,8 +38,7 @@ func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	}
 	fill("saved")
 
-	binary, err := program()
-	r.must(err)
+	binary := systemtest.Binary(r.t)
 	run := exec.CommandContext(r.ctx, binary, "backup", "-", "--api", "http://guest:guest@"+asked.HTTP)
 	run.Stderr = os.Stderr
 	out, err := run.StdoutPipe()

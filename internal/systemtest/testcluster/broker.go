@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -261,20 +259,4 @@ func (b *Broker) Tail(n int64) string {
 	}
 	text, _ := io.ReadAll(f) // Partial output is good enough for a failure message.
 	return string(text)
-}
-
-// Build builds the broker's binary in dir, from the repository at the given root. It enables the race
-// detector if the calling program was built with the race detector.
-func Build(ctx context.Context, root, dir string) (string, error) {
-	binary := filepath.Join(dir, "mirrormq")
-	args := []string{"build", "-o", binary}
-	if raceDetector {
-		args = append(args, "-race")
-	}
-	command := exec.CommandContext(ctx, "go", append(args, "./cli")...)
-	command.Dir = root
-	if out, err := command.CombinedOutput(); err != nil {
-		return "", errors.Join(err, errors.New(string(out)))
-	}
-	return binary, nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // growRate is the publish rate, per second, of each publisher on the first broker.
@@ -52,8 +53,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 					g.settles(copies)
 				})
 			}
-			today, err := program()
-			g.must(err)
+			today := systemtest.Binary(t)
 			for _, b := range g.running() {
 				g.upgrade(b, today)
 			}

@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var (
@@ -28,33 +28,8 @@ var (
 	measure  = flag.Int("measure", 0, "how often to measure each stall; 0 skips the test")
 	catchUp  = flag.Uint64("catchup", 0, "measure how a mirror catches up after missing this many messages; 0 skips the test")
 	watch    = flag.Bool("watch", false, "log each event of the timeline when it happens")
-	given    = flag.String("binary", "", "test this broker binary instead of building one")
 	keep     = flag.String("keep", "", "keep the brokers' data and output below this directory")
 )
-
-// built holds the directory of the binary, if the tests had to build one.
-var built string
-
-// program is the broker's binary, built once.
-var program = sync.OnceValues(func() (string, error) {
-	if *given != "" {
-		return filepath.Abs(*given)
-	}
-	var err error
-	if built, err = os.MkdirTemp("", "testcluster"); err != nil {
-		return "", err
-	}
-	return Build(context.Background(), "../../..", built)
-})
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	code := m.Run()
-	if built != "" {
-		os.RemoveAll(built)
-	}
-	os.Exit(code)
-}
 
 // needsLong skips a test that writes hundreds of megabytes, unless the flag -long is set.
 func needsLong(t *testing.T) {
@@ -95,30 +70,39 @@ func directory(t *testing.T) string {
 
 func startIn(t *testing.T, dir string, brokers int, arguments amqp.Table, args ...string) *run {
 	t.Helper()
-	r := startBrokers(t, dir, brokers, args...)
+	return startBrokers(t, dir, brokers, args...).withClients(arguments)
+}
+
+// withClients starts the clients, on a queue with the given arguments.
+func (r *run) withClients(arguments amqp.Table) *run {
+	r.t.Helper()
 	starting, cancel := context.WithTimeout(r.ctx, recoverTime)
 	defer cancel()
 	config := LoadConfig{Queue: "faults", Arguments: arguments, Rate: 500, Window: 100, Size: 1024, Seed: r.seed}
 	if *measure > 0 {
-		config.Probe = dir
+		config.Probe = r.cluster.config.Dir
 	}
 	var err error
 	r.load, err = r.cluster.StartLoad(starting, config)
 	if err != nil {
 		r.fail(err)
 	}
-	t.Cleanup(r.load.Close)
+	r.t.Cleanup(r.load.Close)
 	return r
 }
 
 // startBrokers starts brokers without clients.
 func startBrokers(t *testing.T, dir string, brokers int, args ...string) *run {
 	t.Helper()
-	args = append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...) // Every broker has a copy, so any of them can lead.
-	return startConfig(t, Config{Dir: dir, Brokers: brokers, Args: args})
+	return startConfig(t, oneGroup(dir, brokers, args...))
 }
 
-// startConfig starts brokers of the binary under test.
+// oneGroup describes a cluster with one queue group. Every broker has a copy, so any of them can lead.
+func oneGroup(dir string, brokers int, args ...string) Config {
+	return Config{Dir: dir, Brokers: brokers, Args: append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...)}
+}
+
+// startConfig starts brokers. They run the binary under test, unless the config names another.
 func startConfig(t *testing.T, config Config) *run {
 	t.Helper()
 	seed := *seedFlag
@@ -126,9 +110,8 @@ func startConfig(t *testing.T, config Config) *run {
 		seed = rand.Uint64()
 	}
 	t.Logf("seed %d", seed)
-	var err error
-	if config.Binary, err = program(); err != nil {
-		t.Fatal(err)
+	if config.Binary == "" {
+		config.Binary = systemtest.Binary(t)
 	}
 	r := &run{t: t, ctx: t.Context(), seed: seed, random: rand.New(rand.NewPCG(seed, 0))}
 	if *watch {
@@ -136,6 +119,7 @@ func startConfig(t *testing.T, config Config) *run {
 	}
 	starting, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("the cluster did not start within %v", recoverTime))
 	defer cancel()
+	var err error
 	if r.cluster, err = Start(starting, config); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var joinTimes = flag.Bool("join-times", false, "measure how long a broker takes to join, and what that costs clients")
@@ -114,8 +115,7 @@ func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 		happens()
 		return float64(f.Confirmed()-confirmed) / time.Since(begun).Seconds()
 	}
-	binary, err := program()
-	r.must(err)
+	binary := systemtest.Binary(r.t)
 	beside, err := Start(ctx, Config{Binary: binary, Dir: r.t.TempDir(), Brokers: 1, Alone: true})
 	r.must(err)
 	idle = rate(func() { r.wait(beforeJoin) })

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // BuildRelease builds the broker of a commit. It skips the test if a shallow clone lacks the
@@ -42,7 +44,7 @@ func BuildRelease(t *testing.T, commit string) string {
 	if err := unpack(source, dir); err != nil {
 		t.Fatal(err)
 	}
-	binary, err := Build(t.Context(), dir, t.TempDir())
+	binary, err := systemtest.Build(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

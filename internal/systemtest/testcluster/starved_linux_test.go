@@ -42,7 +42,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 		r.fail(err)
 	}
 	t.Cleanup(r.load.Close)
-	r.wait(3 * time.Second) // The brokers settle. Release 0.2.0 (-binary) limits itself to one CPU in this time.
+	r.wait(3 * time.Second) // The brokers settle. Release 0.2.0 (see MIRRORMQ) limits itself to one CPU in this time.
 
 	observer := r.cluster.Brokers[0]
 	before := r.describe(observer).PromotionsTotal

@@ -29,10 +29,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		t.Skip("skipped: needs a release (make upgrade)")
 	}
 	old := BuildRelease(t, *released)
-	today, err := program()
-	if err != nil {
-		t.Fatal(err)
-	}
+	today := systemtest.Binary(t)
 	r := startRelease(t, old)
 	b := r.cluster.Brokers
 	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
@@ -135,10 +132,9 @@ func (r *run) publishConfirmed(ch *amqp.Channel, queue string, headers amqp.Tabl
 // startRelease starts three brokers that run the given binary, and their clients.
 func startRelease(t *testing.T, binary string) *run {
 	t.Helper()
-	before := program
-	program = func() (string, error) { return binary, nil }
-	defer func() { program = before }()
-	return start(t, 3, quorum("majority"))
+	config := oneGroup(directory(t), 3)
+	config.Binary = binary
+	return startConfig(t, config).withClients(quorum("majority"))
 }
 
 // upgrade stops a broker and restarts it with the binary of another release.

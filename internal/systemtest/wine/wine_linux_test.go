@@ -2,7 +2,6 @@ package wine
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,12 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-var play = flag.Bool("play", false, "run the tests, and install Wine if it is missing")
-
 func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
-	if !*play {
-		t.Skip("skipped: run this test with 'make windows'")
-	}
+	systemtest.Suite(t)
 	if lacks := install(t); lacks != "" {
 		systemtest.Impossible(t, lacks)
 	}
