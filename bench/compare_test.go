@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 )
 
 // program returns the mirrormq program, for the tests that start brokers.
@@ -130,9 +131,7 @@ func TestCompareAFailover(t *testing.T) {
 func TestCompareWithRabbitMQ(t *testing.T) {
 	t.Parallel()
 	systemtest.Suite(t)
-	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
-		t.Skip(err)
-	}
+	peer.RabbitMQ(t)
 	d := compare(t, "--against", "rabbitmq", "--scenario", "cluster", "--count", "200")
 	expect(t, d, []string{"mirrormq", "rabbitmq"}, 200)
 }

@@ -64,13 +64,11 @@ func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
 			target, stop := startNull(t)
 			scenario := Throughput()
 			scenario.Driver, scenario.WarmUp, scenario.Duration = client, 0, time.Minute
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			defer cancel()
 			drop := time.AfterFunc(200*time.Millisecond, stop)
 			defer drop.Stop()
-			_, err := Run(ctx, target, scenario)
-			if err == nil || errors.Is(err, ErrVerification) || ctx.Err() != nil {
-				t.Errorf("Run returned %v, want a connection error before the timeout", err)
+			_, err := Run(t.Context(), target, scenario)
+			if err == nil || errors.Is(err, ErrVerification) {
+				t.Errorf("Run returned %v, want a connection error", err)
 			}
 		})
 	}

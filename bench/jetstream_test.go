@@ -4,11 +4,11 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/peer"
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // startJetStream runs a NATS server in this process until the test ends.
@@ -32,19 +32,11 @@ func startJetStream(t *testing.T) (url string) {
 			t.Error(err)
 		}
 	})
-	ready := time.NewTicker(10 * time.Millisecond)
-	defer ready.Stop()
-	for {
-		if _, err := get(t.Context(), "http://"+addresses[1]+"/healthz"); err == nil {
-			return "nats://" + addresses[0]
-		}
-		select {
-		case <-ready.C:
-		case err := <-served:
-			served <- nil
-			t.Fatalf("the server exited during startup: %v", err)
-		}
-	}
+	wait.Until(t, "the server to start", func() error {
+		_, err := get(t.Context(), "http://"+addresses[1]+"/healthz")
+		return err
+	})
+	return "nats://" + addresses[0]
 }
 
 // The test is not parallel: if JetStream stalls for two seconds, the driver resends messages and

@@ -1,12 +1,15 @@
 package procstat
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestUsageIncludesDescendants(t *testing.T) {
@@ -39,23 +42,13 @@ func TestUsageIncludesDescendants(t *testing.T) {
 			child = child*10 + int(digit-'0')
 		}
 	}
-	deadline := time.After(10 * time.Second)
-	poll := time.NewTicker(5 * time.Millisecond)
-	defer poll.Stop()
-	for {
+	wait.Until(t, "the usage to include the spinning child", func() error {
 		usage, err := Of(cmd.Process.Pid)
-		if err != nil {
-			t.Fatal(err)
+		if err == nil && (usage.CPU < 50*time.Millisecond || usage.RSS <= 0 || usage.PeakRSS < usage.RSS) {
+			return fmt.Errorf("the usage is %+v", usage)
 		}
-		if usage.CPU >= 50*time.Millisecond && usage.RSS > 0 && usage.PeakRSS >= usage.RSS {
-			return
-		}
-		select {
-		case <-poll.C:
-		case <-deadline:
-			t.Fatalf("the usage is %+v, want it to include the spinning child", usage)
-		}
-	}
+		return err
+	})
 }
 
 func TestSwitchesOfAllThreadsCount(t *testing.T) {

@@ -37,9 +37,15 @@ func erlangProgram(name string) string {
 	return name
 }
 
-// RabbitMQ runs a node of Debian's RabbitMQ, or of the one in the directory $RABBIT_PREFIX. It uses
+// RabbitMQ runs a node of the RabbitMQ in the directory $RABBIT_PREFIX, or else of Debian's. It uses
 // the default settings, except for ports, directories and peer discovery.
-type RabbitMQ struct{}
+type RabbitMQ struct {
+	// Frugal saves CPU time with one Erlang scheduler and no busy waiting. It would make a benchmark unfair.
+	Frugal bool
+}
+
+// frugalErlang holds the arguments that give Erlang one scheduler and turn busy waiting off.
+const frugalErlang = "+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
 
 // Name implements Program.
 func (RabbitMQ) Name() string { return "rabbitmq" }
@@ -47,13 +53,14 @@ func (RabbitMQ) Name() string { return "rabbitmq" }
 func (RabbitMQ) find() (string, error) {
 	server := rabbitScript("rabbitmq-server")
 	if _, err := os.Stat(server); err != nil {
-		return "", fmt.Errorf("%w: %w (Debian: apt-get install rabbitmq-server)", ErrAbsent, err)
+		return "", fmt.Errorf("%w: %w (Debian: apt-get install rabbitmq-server, or name conda-forge's in %s)",
+			ErrAbsent, err, prefixVariable)
 	}
 	return server, nil
 }
 
-func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
-	server, err := RabbitMQ{}.find()
+func (r RabbitMQ) command(c Config) (*exec.Cmd, error) {
+	server, err := r.find()
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +93,9 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 		}
 	}
 	cmd := exec.Command(server, c.Args...)
+	if r.Frugal {
+		cmd.Args = append(cmd.Args, strings.Fields(frugalErlang)...)
+	}
 	cmd.Dir = c.Dir
 	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
 	return cmd, nil
@@ -95,8 +105,7 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 func (RabbitMQ) Tool(ctx context.Context, c Config, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, rabbitScript(name), args...)
 	cmd.Env = append(os.Environ(), rabbitEnvironment(c)...)
-	// To save CPU time, the tool runs with a single Erlang scheduler and without busy waiting.
-	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS=+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}")
+	cmd.Env = append(cmd.Env, "RABBITMQ_CTL_ERL_ARGS="+frugalErlang+" -kernel inet_dist_use_interface {127,0,0,1}")
 	return cmd
 }
 

@@ -51,7 +51,7 @@ func run() int {
 	}
 	programs := map[string]launch.Program{
 		"mirrormq": launch.MirrorMQ{Binary: cmp.Or(os.Getenv("MIRRORMQ"), "./mirrormq")},
-		"rabbitmq": launch.RabbitMQ{},
+		"rabbitmq": launch.RabbitMQ{Frugal: true},
 	}
 	program, ok := programs[*broker]
 	if !ok {
@@ -83,6 +83,9 @@ func runWith(program launch.Program, config launch.Config, command []string) int
 			return skipped
 		}
 		return 1
+	}
+	if _, ok := program.(launch.RabbitMQ); ok {
+		fmt.Fprintln(os.Stderr, "with: the peer is", launch.Version(ctx, program))
 	}
 	status := runCommand(ctx, broker, command)
 	if status != 0 {

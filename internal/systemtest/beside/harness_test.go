@@ -5,21 +5,22 @@ import (
 	"flag"
 	"fmt"
 	"html"
-	"io"
-	"net/http"
-	"os"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 var onRabbitMQ = flag.Bool("rabbitmq", false, "test against the local RabbitMQ")
 
-// patience is the timeout for an expected response. RabbitMQ shows some changes only after 5 s.
-const patience = 20 * time.Second
+// onRabbitMQ4 guards each known difference of RabbitMQ 4 from both RabbitMQ 3.10 and MirrorMQ.
+var onRabbitMQ4 = sync.OnceValue(func() bool { return *onRabbitMQ && peer.Major() == "4" })
 
 // asked represents the broker under test. It holds the broker's URLs for the HTTP API and for AMQP.
 type asked struct {
@@ -33,21 +34,14 @@ func start(t testing.TB) asked {
 	if !*onRabbitMQ {
 		return startMirrorMQ(t)
 	}
-	dir, err := os.MkdirTemp("", "beside-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
 	defer cancel()
-	b, err := launch.Start(ctx, launch.RabbitMQ{}, launch.Config{Dir: dir, HTTP: true, Plugins: exchangePlugins})
+	b, err := launch.Start(ctx, peer.RabbitMQ(t), launch.Config{Dir: t.TempDir(), HTTP: true, Plugins: exchangePlugins})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		b.Kill()
-		_ = os.RemoveAll(dir) // A leftover temporary directory is harmless.
-	})
-	return asked{t, fmt.Sprintf("http://127.0.0.1:%d", b.Config.HTTPPort), b.URL()}
+	t.Cleanup(b.Kill)
+	return asked{t, b.HTTPURL(), b.URL()}
 }
 
 func startMirrorMQ(t testing.TB) asked {
@@ -65,23 +59,10 @@ func (a asked) must(err error) {
 
 func (a asked) ask(method, path, body string) (code int, answer string) {
 	a.Helper()
-	r, err := http.NewRequestWithContext(a.Context(), method, a.url+"/api/"+path, strings.NewReader(body))
-	if err != nil {
-		a.Fatal(err)
-	}
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		a.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil {
-		a.Fatal(err)
-	}
+	code, answer, err := systemtest.API{URL: a.url + "/api/"}.Send(a.Context(), method, path, body)
+	a.must(err)
 	// RabbitMQ 3.10 writes "<" as "&lt;" in some texts, and Go's JSON writes it as "\u003c".
-	return response.StatusCode, html.UnescapeString(strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(text)))
+	return code, html.UnescapeString(strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(answer))
 }
 
 // expect sends a request once and checks the response.
@@ -95,18 +76,12 @@ func (a asked) expect(method, path, body string, code int, want string) {
 // become repeats a request until it gets the expected response.
 func (a asked) become(method, path, body string, code int, want string) {
 	a.Helper()
-	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
-	defer every.Stop()
-	for {
-		got, answer := a.ask(method, path, body)
-		if got == code && strings.Contains(answer, want) {
-			return
+	wait.Until(a, method+" "+path+" "+body, func() error {
+		if got, answer := a.ask(method, path, body); got != code || !strings.Contains(answer, want) {
+			return fmt.Errorf("got %d %s, want %d %s", got, answer, code, want)
 		}
-		if time.Now().After(end) {
-			a.Fatalf("%s %s %s: timed out with the response %d %s, want %d %s", method, path, body, got, answer, code, want)
-		}
-		<-every.C
-	}
+		return nil
+	})
 }
 
 // publish publishes messages with these bodies to a queue.
@@ -120,20 +95,16 @@ func (a asked) publish(queue string, bodies ...string) {
 // has waits until a queue holds messages with these bodies, and no others.
 func (a asked) has(queue string, bodies ...string) {
 	a.Helper()
-	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
-	defer every.Stop()
-	for want := strings.Join(bodies, " "); ; <-every.C {
+	wait.Until(a, "the queue "+queue, func() error {
 		_, answer := a.ask("POST", "queues/%2f/"+queue+"/get", `{"count":50,"ackmode":"ack_requeue_true","encoding":"auto"}`)
 		var got []string
 		for _, message := range strings.Split(answer, `"payload":"`)[1:] {
 			body, _, _ := strings.Cut(message, `"`)
 			got = append(got, body)
 		}
-		if strings.Join(got, " ") == want {
-			return
+		if !slices.Equal(got, bodies) {
+			return fmt.Errorf("it has %q, want %q", got, bodies)
 		}
-		if time.Now().After(end) {
-			a.Fatalf("queue %s has %q, want %q", queue, got, want)
-		}
-	}
+		return nil
+	})
 }

@@ -5,31 +5,23 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // refused repeats the given attempt until the broker refuses it, and checks the error. The retries
 // are needed because RabbitMQ's counts lag briefly.
 func (a asked) refused(code int, text string, try func() error) {
 	a.Helper()
-	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
-	defer every.Stop()
-	for {
-		err := try()
-		var refusal *amqp.Error
-		if errors.As(err, &refusal) {
-			if refusal.Code != code || !strings.Contains(refusal.Reason, text) {
-				a.Errorf("the broker refused with %v, want code %d and the text %s", err, code, text)
-			}
-			return
-		}
-		if err != nil || time.Now().After(end) {
-			a.Errorf("got %v, want the refusal %d %s", err, code, text)
-			return
-		}
-		<-every.C
+	var err error
+	wait.For(a, "the refusal "+text, func() bool {
+		err = try()
+		return err != nil
+	})
+	if refusal, ok := errors.AsType[*amqp.Error](err); !ok || refusal.Code != code || !strings.Contains(refusal.Reason, text) {
+		a.Errorf("got %v, want the refusal %d %s", err, code, text)
 	}
 }
 
@@ -83,7 +75,11 @@ func TestLimitsOfConnectionsAndChannels(t *testing.T) {
 	if _, err := first.Channel(); err != nil {
 		t.Fatal(err)
 	}
-	a.refused(530, "number of channels opened for user 'guest' has reached the maximum allowed user limit of (1)", func() error {
+	user := "number of channels opened for user 'guest"
+	if onRabbitMQ4() {
+		user = "@localhost" // It names its node in place of the user.
+	}
+	a.refused(530, user+"' has reached the maximum allowed user limit of (1)", func() error {
 		ch, err := first.Channel()
 		if err != nil {
 			return err
@@ -134,7 +130,7 @@ func TestTopicPermissions(t *testing.T) {
 	a.refused(403, "access to topic 'other.x' in exchange 'amq.topic' in vhost '/' refused for user 'guest'", func() error {
 		ch := a.channel()
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 		defer cancel()
 		for _, key := range []string{"guest.x", "other.x"} {
 			if err := ch.PublishWithContext(ctx, "amq.topic", key, false, false, amqp.Publishing{}); err != nil {
@@ -172,7 +168,11 @@ func TestParametersAreKept(t *testing.T) {
 	const value = `{"value":{"max-queues":9}}`
 	a.expect("PUT", "parameters/vhost-limits/%2f/limits", value, 201, "")
 	a.expect("PUT", "parameters/vhost-limits/%2f/limits", value, 204, "")
-	a.expect("GET", "vhost-limits", "", 200, `[{"vhost":"/","value":{"max-queues":9}}]`)
+	limits := `[{"vhost":"/","value":{"max-queues":9}}]`
+	if onRabbitMQ4() {
+		limits = `[{"value":{"max-queues":9},"vhost":"/"}]` // Its fields have another order.
+	}
+	a.expect("GET", "vhost-limits", "", 200, limits)
 	a.expect("GET", "parameters", "", 200, `[{"value":{"max-queues":9},"vhost":"/","component":"vhost-limits","name":"limits"}]`)
 	a.expect("GET", "parameters/vhost-limits/%2f/limits", "", 200, `{"value":{"max-queues":9},"vhost":"/","component":"vhost-limits","name":"limits"}`)
 	a.expect("PUT", "parameters/vhost-limits/%2f/limits", `{"value":{"foo":9}}`, 400, "in limits")

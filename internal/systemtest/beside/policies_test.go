@@ -2,6 +2,7 @@ package beside
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -96,6 +97,9 @@ func TestInvalidPolicyRequestsAreRefused(t *testing.T) {
 		{`{"pattern":"x","definition":{"ha-mode":"exactly"}}`, `takes an integer, none given`},
 		{`{"pattern":"x","definition":{"ha-params":2}}`, `ha-mode must be specified`},
 	} {
+		if onRabbitMQ4() && strings.Contains(c.body, `"ha-`) {
+			c.want = "are not recognised policy settings" // It has no mirrored classic queues.
+		}
 		a.expect("PUT", "policies/%2f/p", c.body, 400, c.want)
 	}
 	a.expect("PUT", "operator-policies/%2f/p", `{"pattern":"x","definition":{"dead-letter-exchange":"x"}}`, 400, "are not recognised policy settings")

@@ -1,12 +1,14 @@
 package beside
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // tools lists the requests that monitoring and scaling tools send, and the response fields that each
@@ -60,24 +62,19 @@ func TestResponsesHaveTheFieldsThatToolsRead(t *testing.T) {
 	a.has("orders", "one", "two")
 	a.become("GET", "overview", "", 200, `"deliver_get":`)
 	for _, tool := range tools {
-		end, every := time.Now().Add(patience), time.NewTicker(50*time.Millisecond)
-		for lacking := a.lacking(tool.path, tool.fields); lacking != ""; lacking = a.lacking(tool.path, tool.fields) {
-			if time.Now().After(end) {
-				t.Errorf("%s: the response of %s is incomplete: %s", tool.name, tool.path, lacking)
-				break
-			}
-			<-every.C
+		if onRabbitMQ4() && tool.name == "Zabbix: mirrors" {
+			continue // It has no mirrored classic queues, and no health check for them.
 		}
-		every.Stop()
+		wait.Until(t, "the fields of "+tool.name, func() error { return a.checkFields(tool.path, tool.fields) })
 	}
 }
 
-// lacking describes a field that the response lacks, or returns "".
-func (a asked) lacking(path, fields string) string {
+// checkFields returns an error for the first field that the response lacks.
+func (a asked) checkFields(path, fields string) error {
 	a.Helper()
 	_, answer := a.ask("GET", path, "")
 	if !gjson.Valid(answer) {
-		return "the response is not JSON: " + answer
+		return errors.New("the response is not JSON: " + answer)
 	}
 	for field := range strings.FieldsSeq(fields) {
 		path, kind, _ := strings.Cut(field, ":")
@@ -86,10 +83,10 @@ func (a asked) lacking(path, fields string) string {
 			found = found.Get(path)
 		}
 		if !isKind(found, kind) {
-			return fmt.Sprintf("the field %s is %q, want a value of type %s", path, found.Raw, kind)
+			return fmt.Errorf("the field %s is %q, want a value of type %s", path, found.Raw, kind)
 		}
 	}
-	return ""
+	return nil
 }
 
 func isKind(v gjson.Result, kind string) bool {

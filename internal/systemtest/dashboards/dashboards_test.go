@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 func TestDashboardsMatchClientCounts(t *testing.T) {
 	systemtest.Suite(t)
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("prometheus is not installed (apt-get install prometheus)")
+		systemtest.Impossible(t, "prometheus is not installed (apt-get install prometheus)")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -86,7 +87,7 @@ func metricsOf(t *testing.T, b *launch.Broker) string {
 
 func ask(t *testing.T, b *launch.Broker, path string, v any) {
 	t.Helper()
-	must(t, readURL(t.Context(), strings.Replace(b.HTTPURL(), "http://", "http://guest:guest@", 1)+"/api/"+path, v))
+	must(t, systemtest.API{URL: b.HTTPURL()}.Get(t.Context(), "/api/"+path, v))
 }
 
 // keep publishes messages that stay in their queues: some stay ready, and some stay unacknowledged.
@@ -151,7 +152,7 @@ func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want
 			metric, off = fmt.Sprintf("rate(%s[%ds])", metric, int(window.Seconds())), tolerance
 		}
 		query := `sum((` + metric + `) * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) rabbitmq_identity_info{rabbitmq_cluster="b1", namespace="", rabbitmq_endpoint="aggregated"}) by(rabbitmq_node)`
-		eventually(t, fields[0], func() error {
+		wait.Until(t, fields[0], func() error {
 			values, err := p.query(t, query, at())
 			if err != nil {
 				return err
@@ -192,7 +193,7 @@ func ourOwn(t *testing.T, p *prometheus) {
 	must(t, json.Unmarshal(text, &dashboard))
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			eventually(t, panel.Title, func() error {
+			wait.Until(t, panel.Title, func() error {
 				values, err := p.query(t, strings.ReplaceAll(target.Expr, "$__rate_interval", "20s"), time.Now())
 				if err == nil && len(values) == 0 {
 					return fmt.Errorf("the query %s returned no values", target.Expr)
@@ -210,7 +211,7 @@ func ourOwn(t *testing.T, p *prometheus) {
 			}
 		}
 	}
-	must(t, readURL(t.Context(), p.url+"/api/v1/rules", &answer))
+	must(t, p.Get(t.Context(), "/api/v1/rules", &answer))
 	rules := 0
 	for _, g := range answer.Data.Groups {
 		for _, r := range g.Rules {

@@ -1,11 +1,7 @@
 package dashboards
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -16,10 +12,12 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // prometheus is a Prometheus server that scrapes the brokers every second.
-type prometheus struct{ url string }
+type prometheus struct{ systemtest.API }
 
 // startPrometheus starts a server that scrapes two lists of addresses. The first list serves metrics
 // under RabbitMQ's names, and the second under MirrorMQ's names.
@@ -54,52 +52,9 @@ scrape_configs:
 			t.Logf("the log of prometheus: %.3000s", text)
 		}
 	})
-	p := &prometheus{"http://" + address}
-	eventually(t, "waiting for prometheus to be ready", func() error { return readURL(t.Context(), p.url+"/-/ready", nil) })
+	p := &prometheus{systemtest.API{URL: "http://" + address}}
+	wait.Until(t, "prometheus to be ready", func() error { return p.Get(t.Context(), "/-/ready", nil) })
 	return p
-}
-
-func readURL(ctx context.Context, address string, v any) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return err
-	}
-	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
-	switch {
-	case err != nil:
-		return err
-	case answer.StatusCode != http.StatusOK:
-		return fmt.Errorf("%s: %s %.300s", address, answer.Status, text)
-	case v == nil:
-		return nil
-	}
-	return json.Unmarshal(text, v)
-}
-
-// eventually calls the callback until it succeeds, for up to 30 s.
-func eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := try()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Errorf("%s: %v", what, err)
-			return
-		}
-	}
 }
 
 // query returns the values of an expression, by the label rabbitmq_node.
@@ -113,7 +68,7 @@ func (p *prometheus) query(t *testing.T, expression string, at time.Time) (map[s
 		}
 	}
 	form := url.Values{"query": {expression}, "time": {strconv.FormatFloat(float64(at.UnixMilli())/1000, 'f', 3, 64)}}
-	if err := readURL(t.Context(), p.url+"/api/v1/query?"+form.Encode(), &answer); err != nil {
+	if err := p.Get(t.Context(), "/api/v1/query?"+form.Encode(), &answer); err != nil {
 		return nil, err
 	}
 	values := make(map[string]float64)

@@ -2,7 +2,6 @@ package links
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -11,10 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 )
-
-// patience limits every wait of a test.
-const patience = 30 * time.Second
 
 // sharedBroker is a broker that starts when a test first needs it, and runs until all tests have ended.
 type sharedBroker struct {
@@ -35,7 +32,6 @@ func TestMain(m *testing.M) {
 
 func (s *sharedBroker) start(t *testing.T, program launch.Program, config launch.Config) *launch.Broker {
 	t.Helper()
-	systemtest.Suite(t)
 	s.once.Do(func() {
 		if s.dir, s.err = os.MkdirTemp("", "links-"); s.err != nil {
 			return
@@ -45,9 +41,6 @@ func (s *sharedBroker) start(t *testing.T, program launch.Program, config launch
 		config.Dir = s.dir
 		s.running, s.err = launch.Start(ctx, program, config)
 	})
-	if errors.Is(s.err, launch.ErrAbsent) {
-		t.Skip(s.err)
-	}
 	must(t, s.err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -67,8 +60,9 @@ func (s *sharedBroker) stop() {
 // onRabbitMQ returns a new vhost of the shared RabbitMQ, which also speaks AMQP 1.0.
 func onRabbitMQ(t *testing.T) *site {
 	t.Helper()
+	systemtest.Suite(t)
 	plugins := []string{"rabbitmq_shovel_management", "rabbitmq_federation_management", "rabbitmq_amqp1_0"}
-	return newSite(t, sharedRabbitMQ.start(t, launch.RabbitMQ{}, launch.Config{HTTP: true, Plugins: plugins}))
+	return newSite(t, sharedRabbitMQ.start(t, peer.RabbitMQ(t), launch.Config{HTTP: true, Plugins: plugins}))
 }
 
 // onMirrorMQ returns a new vhost of the shared MirrorMQ.
@@ -96,19 +90,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually repeats check until it returns nil. After a timeout the test fails with the last error.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	end, every := time.Now().Add(patience), time.NewTicker(50*time.Millisecond)
-	defer every.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(end) {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-		<-every.C
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // fillQuorumQueue declares the quorum queue "jobs", and publishes the bodies to it.
@@ -18,7 +20,7 @@ func (s *site) fillQuorumQueue(bodies []string) {
 // expectFirstDeliveries acks n messages, and checks that no quorum queue has counted a failed delivery.
 func expectFirstDeliveries(t *testing.T, deliveries <-chan amqp091.Delivery, n int) {
 	t.Helper()
-	timeout, counted := time.After(patience), 0
+	timeout, counted := time.After(wait.Patience), 0
 	for i := range n {
 		select {
 		case d := <-deliveries:
@@ -27,7 +29,7 @@ func expectFirstDeliveries(t *testing.T, deliveries <-chan amqp091.Delivery, n i
 			}
 			must(t, d.Ack(false))
 		case <-timeout:
-			t.Fatalf("BROKEN PROMISE: got %d messages after %v, want %d", i, patience, n)
+			t.Fatalf("BROKEN PROMISE: got %d messages after %v, want %d", i, wait.Patience, n)
 		}
 	}
 	if counted > 0 {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 var speed = flag.Bool("speed", false, "measure the speed of shovels")
@@ -31,7 +33,7 @@ type contender struct {
 	from, to *site
 	messages int // in each round; enough for a few seconds
 	// start begins to pass messages. The returned function waits until the contender has ended.
-	start func(*contender) (wait func())
+	start func(*contender) (finish func())
 	rates []float64
 }
 
@@ -41,6 +43,8 @@ func TestMeasureShovels(t *testing.T) {
 	if !*speed {
 		t.Skip("this test takes two minutes: run make shovel-speed")
 	}
+	rabbit := peer.RabbitMQ(t)
+	rabbit.Frugal = false
 	start := func(program launch.Program, config launch.Config) *site {
 		b := new(sharedBroker)
 		t.Cleanup(b.stop)
@@ -54,7 +58,7 @@ func TestMeasureShovels(t *testing.T) {
 	contenders := []*contender{
 		{name: "MirrorMQ's shovel", from: from, to: to, messages: 150_000, start: startShovel},
 		{name: "a Go program between MirrorMQ brokers", from: from, to: to, messages: 150_000, start: startProgram},
-		{name: "RabbitMQ's shovel", from: start(launch.RabbitMQ{}, plugins), to: start(launch.RabbitMQ{}, plugins), messages: 30_000, start: startShovel},
+		{name: "RabbitMQ's shovel", from: start(rabbit, plugins), to: start(rabbit, plugins), messages: 30_000, start: startShovel},
 	}
 	for range speedRounds {
 		for _, c := range contenders {
@@ -82,7 +86,7 @@ func (c *contender) measure(t *testing.T) {
 	for range c.messages / len(batch) {
 		c.from.publish("", "in", batch...)
 	}
-	wait, poll, deadline := c.start(c), time.NewTicker(10*time.Millisecond), time.Now().Add(2*patience)
+	finish, poll, deadline := c.start(c), time.NewTicker(10*time.Millisecond), time.Now().Add(wait.Patience)
 	defer poll.Stop()
 	var began time.Time
 	first, arrived := 0, 0
@@ -95,7 +99,7 @@ func (c *contender) measure(t *testing.T) {
 		}
 	}
 	c.rates = append(c.rates, float64(arrived-first)/time.Since(began).Seconds())
-	wait()
+	finish()
 	n, err := c.to.channel.QueuePurge("out", false)
 	must(t, err)
 	if n != c.messages {
@@ -104,7 +108,7 @@ func (c *contender) measure(t *testing.T) {
 }
 
 // startShovel runs a shovel on the source's broker. The shovel deletes itself after the last ack.
-func startShovel(c *contender) (wait func()) {
+func startShovel(c *contender) (finish func()) {
 	c.from.putParameter("shovel", "s", `{"src-uri":"amqp:///%s","src-queue":"in","dest-uri":%q,"dest-queue":"out","src-delete-after":%d}`,
 		c.from.vhost, c.to.uri(), c.messages)
 	return func() { c.from.awaitAnswer("parameters/shovel/VHOST", `"name":"s"`, false) }
@@ -112,7 +116,7 @@ func startShovel(c *contender) (wait func()) {
 
 // startProgram consumes and publishes as a careful program does with amqp091-go: one goroutine
 // publishes, and another acks all confirmed messages at once.
-func startProgram(c *contender) (wait func()) {
+func startProgram(c *contender) (finish func()) {
 	t := c.from.t
 	open := func(s *site) (*amqp091.Connection, *amqp091.Channel) {
 		connection, err := amqp091.Dial(s.uri())

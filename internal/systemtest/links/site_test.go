@@ -1,8 +1,8 @@
 package links
 
 import (
+	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -12,6 +12,8 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // site is a vhost of a broker, with a channel in confirm mode. Its methods end the test on any error.
@@ -54,30 +56,17 @@ func (s *site) request(method, path, body string) string {
 	_, isRabbitMQ := s.broker.Program.(launch.RabbitMQ)
 	var status int
 	var answer string
-	eventually(s.t, func() error {
-		if status, answer = s.send(method, path, body); isRabbitMQ && status == http.StatusInternalServerError {
-			return fmt.Errorf("%s %s on RabbitMQ: got 500, want success", method, path)
-		}
-		return nil
+	api := systemtest.API{URL: s.broker.HTTPURL() + "/api/"}
+	wait.For(s.t, "another answer than 500 to "+method+" "+path, func() bool {
+		var err error // The test's context has ended when a cleanup deletes the vhost.
+		status, answer, err = api.Send(context.Background(), method, strings.Replace(path, "VHOST", s.vhost, 1), body)
+		must(s.t, err)
+		return !isRabbitMQ || status != http.StatusInternalServerError
 	})
 	if status >= 300 {
 		s.t.Fatalf("%s %s on %s: got %d %s, want success", method, path, s.broker.Program.Name(), status, answer)
 	}
 	return answer
-}
-
-func (s *site) send(method, path, body string) (status int, text string) {
-	s.t.Helper()
-	r, err := http.NewRequest(method, s.broker.HTTPURL()+"/api/"+strings.Replace(path, "VHOST", s.vhost, 1), strings.NewReader(body))
-	must(s.t, err)
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: patience}).Do(r)
-	must(s.t, err)
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	must(s.t, err)
-	return response.StatusCode, string(answer)
 }
 
 // putParameter stores a parameter. Its value is JSON, formatted as by fmt.Sprintf.
@@ -90,9 +79,9 @@ func (s *site) putParameter(component, name, format string, args ...any) {
 // repeats the GET until the answer lacks that text.
 func (s *site) awaitAnswer(path, want string, present bool) {
 	s.t.Helper()
-	eventually(s.t, func() error {
+	wait.Until(s.t, "GET "+path, func() error {
 		if answer := s.request("GET", path, ""); strings.Contains(answer, want) != present {
-			return fmt.Errorf("GET %s on %s returns %s; does the answer contain %s? want %t", path, s.broker.Program.Name(), answer, want, present)
+			return fmt.Errorf("%s returns %s; does the answer contain %s? want %t", s.broker.Program.Name(), answer, want, present)
 		}
 		return nil
 	})
@@ -146,8 +135,8 @@ func expect(t *testing.T, deliveries <-chan amqp091.Delivery, bodies ...string) 
 			if string(last.Body) != want {
 				t.Fatalf("BROKEN PROMISE: got the message %q, want %q", last.Body, want)
 			}
-		case <-time.After(patience):
-			t.Fatalf("BROKEN PROMISE: the message %q has not arrived after %v", want, patience)
+		case <-time.After(wait.Patience):
+			t.Fatalf("BROKEN PROMISE: the message %q has not arrived after %v", want, wait.Patience)
 		}
 	}
 	return last

@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // application is the user's queues and live clients.
@@ -98,7 +99,7 @@ func (a *application) awaitFlow() {
 	for _, f := range a.flows {
 		newest = append(newest, f.newest())
 	}
-	eventually(a.t, func() error {
+	wait.Within(a.t, patience, "new messages", func() error {
 		for i, f := range a.flows {
 			if !f.arrivedAfter(newest[i], f.sides[consumer]) {
 				return fmt.Errorf("no new message of %s has passed from its publisher on %v to its consumer on %v", f.name, f.sides[publisher], f.sides[consumer])

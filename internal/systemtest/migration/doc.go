@@ -3,7 +3,6 @@
 //
 //	make migration PLAY=short  one migration with a kill, and the way back from the step bridge
 //	make migration             also kills each side in each step, and goes back from each step
-//	make migration-4           the same with RabbitMQ 4 from conda-forge
 //
 // A ledger records every confirm and every delivery. At the end, each confirmed message must have
 // arrived. At most one of its copies may lack the redelivered flag, and a queue may have at most as

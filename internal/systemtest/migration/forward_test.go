@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // killPlan says which side is killed, and in which steps.
@@ -172,7 +173,7 @@ func (o *operator) checkAfterFinish() {
 // all vhosts.
 func (s *site) awaitNoHelpers(vhost string) {
 	s.t.Helper()
-	eventually(s.t, func() error {
+	wait.Within(s.t, patience, "the end of the helper objects", func() error {
 		if names := s.get("queues/"+vhost+"?columns=name") + s.get("exchanges/"+vhost+"?columns=name"); strings.Contains(names, "mirrormq.migration") {
 			return fmt.Errorf("%s still has helper objects: %s", s.running().Program.Name(), names)
 		}

@@ -2,7 +2,6 @@ package migration
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // stepLook stands for the time before the cluster has a migration.
@@ -98,9 +98,8 @@ func (g *gate) open() {
 // status returns the migration's status from the first broker that answers.
 func (g *gate) status(ctx context.Context) (m httpapi.Migration, err error) {
 	for _, address := range g.cluster {
-		var answer []byte
-		if answer, err = call(ctx, "GET", address+"/api/migration", ""); err == nil {
-			return m, json.Unmarshal(answer, &m)
+		if err = (systemtest.API{URL: address}).Get(ctx, "/api/migration", &m); err == nil {
+			break
 		}
 	}
 	return m, err

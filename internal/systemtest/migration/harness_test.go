@@ -2,17 +2,14 @@ package migration
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 )
 
 // startTime limits the start of a broker. On a loaded machine, RabbitMQ needs minutes.
@@ -37,22 +34,19 @@ type site struct {
 	brokers []*launch.Broker
 }
 
-// needPrograms skips the test unless it has the binary, RabbitMQ and pika.
+// needPrograms skips the test unless it runs as a suite and has pika.
 func needPrograms(t *testing.T) {
 	t.Helper()
 	systemtest.Suite(t)
-	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
-		systemtest.Impossible(t, err.Error())
-	}
 	systemtest.InstallDebian(t, []string{"python3-pika"})
 }
 
 // startSite starts n brokers, which are killed when the test ends.
-func startSite(t *testing.T, program launch.Program, n int, args ...string) *site {
+func startSite(t *testing.T, program launch.Program, n int) *site {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTime)
 	defer cancel()
-	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, Args: args}, n)
+	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true}, n)
 	must(t, err)
 	t.Cleanup(func() {
 		cluster.Kill()
@@ -66,9 +60,7 @@ func startSite(t *testing.T, program launch.Program, n int, args ...string) *sit
 // startRabbitMQ starts the old broker, with its users.
 func startRabbitMQ(t *testing.T) *site {
 	t.Helper()
-	// One scheduler without busy waiting saves CPU time.
-	s := startSite(t, launch.RabbitMQ{}, 1, strings.Fields("+S 1:1 +SDcpu 1:1 +sbwt none +sbwtdcpu none +sbwtdio none")...)
-	t.Log("the old broker is", launch.Version(t.Context(), launch.RabbitMQ{}))
+	s := startSite(t, peer.RabbitMQ(t), 1)
 	for user, tags := range map[*url.Userinfo]string{mover: "administrator", watcher: "monitoring", app: ""} {
 		password, _ := user.Password()
 		s.put("users/"+user.Username(), fmt.Sprintf(`{"password":%q,"tags":%q}`, password, tags))
@@ -120,53 +112,18 @@ func (s *site) running() *launch.Broker {
 
 func (s *site) put(path, body string) {
 	s.t.Helper()
-	_, err := call(s.t.Context(), "PUT", s.running().HTTPURL()+"/api/"+path, body)
-	must(s.t, err)
+	must(s.t, systemtest.API{URL: s.running().HTTPURL()}.Call(s.t.Context(), "PUT", "/api/"+path, body, nil))
 }
 
-func (s *site) get(path string) string {
+func (s *site) get(path string) (answer string) {
 	s.t.Helper()
-	answer, err := call(s.t.Context(), "GET", s.running().HTTPURL()+"/api/"+path, "")
-	must(s.t, err)
-	return string(answer)
-}
-
-// call sends a request as guest, and returns the body of a successful answer.
-func call(ctx context.Context, method, address, body string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: patience}).Do(r)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if response.StatusCode >= http.StatusMultipleChoices {
-		err = errors.Join(err, fmt.Errorf("%s %s: got %s %s, want success", method, address, response.Status, answer))
-	}
-	return answer, err
+	must(s.t, systemtest.API{URL: s.running().HTTPURL()}.Get(s.t.Context(), "/api/"+path, &answer))
+	return answer
 }
 
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually repeats check until it returns nil. After a timeout the test fails with the last error.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	end, every := time.Now().Add(patience), time.NewTicker(100*time.Millisecond)
-	defer every.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(end) {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-		<-every.C
 	}
 }

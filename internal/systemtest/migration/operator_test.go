@@ -15,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // operator types `mirrormq migrate`, and watches the migration.
@@ -115,12 +116,7 @@ func (c *command) succeed() string {
 // awaitOutput waits until the command has printed something.
 func (c *command) awaitOutput() *command {
 	c.t.Helper()
-	eventually(c.t, func() error {
-		if c.output() == "" {
-			return fmt.Errorf("%v has printed nothing", c.cmd.Args[4:])
-		}
-		return nil
-	})
+	wait.For(c.t, fmt.Sprint("the output of ", c.cmd.Args[4:]), func() bool { return c.output() != "" })
 	return c
 }
 
@@ -151,9 +147,9 @@ func (o *operator) beginAndHold(step string, args ...string) *command {
 // await waits until the migration's status meets a condition.
 func (o *operator) await(condition string, is func(httpapi.Migration) bool) (m httpapi.Migration) {
 	o.t.Helper()
-	eventually(o.t, func() (err error) {
+	wait.Within(o.t, patience, condition, func() (err error) {
 		if m, err = o.gate.status(o.t.Context()); err == nil && !is(m) {
-			err = fmt.Errorf("want %s, but the status is %+v", condition, m)
+			err = fmt.Errorf("the status is %+v", m)
 		}
 		return err
 	})

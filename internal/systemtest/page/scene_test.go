@@ -1,11 +1,8 @@
 package page
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"math"
-	"net/http"
 	"sync"
 	"testing"
 	"time"
@@ -106,17 +103,7 @@ func connect(t *testing.T, broker *launch.Broker, name string) *amqp.Channel {
 
 func define(t *testing.T, broker *launch.Broker, definitions object) {
 	t.Helper()
-	body, err := json.Marshal(definitions)
-	must(t, err)
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, broker.HTTPURL()+"/api/definitions", bytes.NewReader(body))
-	must(t, err)
-	r.SetBasicAuth("guest", "guest")
-	answer, err := http.DefaultClient.Do(r)
-	must(t, err)
-	must(t, answer.Body.Close())
-	if answer.StatusCode != http.StatusNoContent {
-		t.Fatalf("the API answered %s, want 204", answer.Status)
-	}
+	must(t, systemtest.API{URL: broker.HTTPURL()}.Call(t.Context(), "POST", "/api/definitions", definitions, nil))
 }
 
 func queue(name string, arguments object) object {

@@ -5,8 +5,6 @@ package programs
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -87,19 +85,8 @@ func (b *broker) holdOrders(n int) {
 	}
 }
 
-// request sends a request to the HTTP API. It must succeed.
-func (b *broker) request(method, path, body string) *http.Response {
+// request sends a request to the HTTP API, and decodes the answer into out. It must succeed.
+func (b *broker) request(method, path, body string, out any) {
 	b.t.Helper()
-	request, err := http.NewRequestWithContext(b.t.Context(), method, b.HTTPURL()+path, strings.NewReader(body))
-	must(b.t, err)
-	request.Close = true
-	request.SetBasicAuth("guest", "guest")
-	request.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(request)
-	must(b.t, err)
-	b.t.Cleanup(func() { _ = response.Body.Close() })
-	if response.StatusCode >= http.StatusMultipleChoices {
-		b.t.Fatalf("%s %s: %s, want success", method, path, response.Status)
-	}
-	return response
+	must(b.t, systemtest.API{URL: b.HTTPURL()}.Call(b.t.Context(), method, path, body, out))
 }

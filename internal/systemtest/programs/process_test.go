@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // patience limits each wait. It leaves time for compiling a program on a busy machine.
@@ -18,11 +20,10 @@ const patience = 90 * time.Second
 
 // process is a running program.
 type process struct {
-	t       *testing.T
-	stop    func()        // kills the program, and waits for its end; idempotent
-	ended   chan struct{} // closed when the program has ended
-	printed chan struct{} // holds a token when there is new output
-	mu      struct {
+	t     *testing.T
+	stop  func()        // kills the program, and waits for its end; idempotent
+	ended chan struct{} // closed when the program has ended
+	mu    struct {
 		sync.Mutex
 		output bytes.Buffer // standard output and standard error
 	}
@@ -31,7 +32,7 @@ type process struct {
 // startProcess runs shell commands in dir until stop is called or the test ends.
 func startProcess(t *testing.T, dir, script, url string) *process {
 	t.Helper()
-	p := &process{t: t, ended: make(chan struct{}), printed: make(chan struct{}, 1)}
+	p := &process{t: t, ended: make(chan struct{})}
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, p, p
 	cmd.Env = append(cmd.Environ(), "AMQP_URL="+url)
@@ -57,10 +58,6 @@ func startProcess(t *testing.T, dir, script, url string) *process {
 func (p *process) Write(data []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	select {
-	case p.printed <- struct{}{}:
-	default:
-	}
 	return p.mu.output.Write(data)
 }
 
@@ -82,22 +79,19 @@ func (p *process) orders(event string) (numbers []int) {
 	return numbers
 }
 
-// await checks the condition after each new output, until it holds. It fails the test if the program
-// ends first, or takes too long.
+// await waits until the condition holds. It fails the test if the program ends first.
 func (p *process) await(want string, condition func() bool) {
 	p.t.Helper()
-	timeout := time.After(patience)
-	for !condition() {
+	wait.Within(p.t, patience, want, wait.True(func() bool {
 		select {
-		case <-p.printed:
 		case <-p.ended:
 			if !condition() {
 				p.t.Fatalf("the program ended, want %s", want)
 			}
-		case <-timeout:
-			p.t.Fatalf("waited %s for %s", patience, want)
+		default:
 		}
-	}
+		return condition()
+	}))
 }
 
 // awaitConfirms waits until the program reports n more confirms.

@@ -3,7 +3,6 @@
 package programs
 
 import (
-	"encoding/json"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -62,8 +61,8 @@ func survivesACrashAndVerifiesCertificates(t *testing.T, dir, script string) {
 	b := newBroker(t)
 	b.startWithTLS(valid)
 	// The URL escapes the password and the vhost, so the program must decode both.
-	b.request(http.MethodPut, "/api/users/shop", `{"password": "p@ss/word", "tags": ""}`)
-	b.request(http.MethodPut, "/api/permissions/%2F/shop", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	b.request(http.MethodPut, "/api/users/shop", `{"password": "p@ss/word", "tags": ""}`, nil)
+	b.request(http.MethodPut, "/api/permissions/%2F/shop", `{"configure": ".*", "write": ".*", "read": ".*"}`, nil)
 	p := startProcess(t, dir, script, "amqps://shop:p%40ss%2Fword@"+b.tlsAddress+"/%2F")
 	p.awaitConfirms(1)
 	b.holdOrders(2)
@@ -106,14 +105,14 @@ func checkConsumerAcks(t *testing.T, b *broker, p *process) {
 	var consumers []struct {
 		AckRequired bool `json:"ack_required"`
 	}
-	must(t, json.NewDecoder(b.request(http.MethodGet, "/api/consumers", "").Body).Decode(&consumers))
+	b.request(http.MethodGet, "/api/consumers", "", &consumers)
 	if len(consumers) != 1 || !consumers[0].AckRequired {
 		t.Fatalf("the consumers are %+v, want one that must ack", consumers)
 	}
 	// At least a second ago, the program received the two held orders and one further order. Only the
 	// newest order and the next one may still lack their acks.
 	var queue struct{ Messages *int }
-	must(t, json.NewDecoder(b.request(http.MethodGet, "/api/queues/%2F/orders", "").Body).Decode(&queue))
+	b.request(http.MethodGet, "/api/queues/%2F/orders", "", &queue)
 	if queue.Messages == nil {
 		t.Fatal("the API does not report the queue's length")
 	}

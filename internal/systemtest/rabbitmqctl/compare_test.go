@@ -3,6 +3,7 @@ package rabbitmqctl
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 )
 
 // callTime limits a call. RabbitMQ's slowest command sleeps for 5 seconds.
@@ -24,11 +26,11 @@ const callTime = 2 * time.Minute
 
 func TestToolsAgreeWithRabbitMQs(t *testing.T) {
 	systemtest.Suite(t)
-	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
-		t.Skip(err)
+	theirs, ours := start(t, peer.RabbitMQ(t)), start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)})
+	calls, differences := readCalls(t), readDifferences(t, "differences.txt")
+	if peer.Major() == "4" {
+		maps.Copy(differences, readDifferences(t, "differences-4.txt"))
 	}
-	theirs, ours := start(t, launch.RabbitMQ{}), start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)})
-	calls, differences := readCalls(t), readDifferences(t)
 	if testing.Short() {
 		calls = slices.DeleteFunc(calls, func(c call) bool { return !c.short })
 	} else {
@@ -42,7 +44,7 @@ func TestToolsAgreeWithRabbitMQs(t *testing.T) {
 		}
 		switch parts := want.differsFrom(got); {
 		case parts != differences[c.line]:
-			t.Errorf("%s\ndiffers in %q, but differences.txt says %q\nRabbitMQ: %v\nMirrorMQ: %v", c.line, parts, differences[c.line], want, got)
+			t.Errorf("%s\ndiffers in %q, but the known differences say %q\nRabbitMQ: %v\nMirrorMQ: %v", c.line, parts, differences[c.line], want, got)
 		case parts == "":
 			agreed++
 		}
@@ -98,7 +100,7 @@ func start(t *testing.T, program launch.Program) *side {
 	return s
 }
 
-func (s *side) isRabbitMQ() bool { return s.Program == launch.RabbitMQ{} }
+func (s *side) isRabbitMQ() bool { return s.Program.Name() == "rabbitmq" }
 
 // populate creates objects for the list_* commands to show. Its connection stays open.
 func populate(t *testing.T, url string) {

@@ -29,14 +29,14 @@ func readCalls(t *testing.T) (calls []call) {
 }
 
 // readDifferences maps each call to the parts of its result that differ, such as "exit,out".
-func readDifferences(t *testing.T) map[string]string {
+func readDifferences(t *testing.T, file string) map[string]string {
 	differences := make(map[string]string)
-	for _, line := range linesOf(t, "differences.txt") {
+	for _, line := range linesOf(t, file) {
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
 		parts, call, _ := strings.Cut(line, " ")
-		differences[strings.TrimSpace(call)] = parts
+		differences[strings.TrimSpace(call)] = strings.TrimPrefix(parts, "none")
 	}
 	return differences
 }
@@ -49,16 +49,18 @@ func TestEachDifferenceHasACallAndAReason(t *testing.T) {
 		}
 		made[c.line] = true
 	}
-	for line := range readDifferences(t) {
-		if !made[line] {
-			t.Errorf("differences.txt has %q, which calls.txt lacks", line)
+	for _, file := range []string{"differences.txt", "differences-4.txt"} {
+		for line := range readDifferences(t, file) {
+			if !made[line] {
+				t.Errorf("%s has %q, which calls.txt lacks", file, line)
+			}
 		}
-	}
-	text, err := os.ReadFile("differences.txt")
-	must(t, err)
-	for block := range strings.SplitSeq(string(text), "\n\n") {
-		if !strings.HasPrefix(block, "# ") {
-			t.Errorf("want a reason above these differences:\n%s", block)
+		text, err := os.ReadFile(file)
+		must(t, err)
+		for block := range strings.SplitSeq(string(text), "\n\n") {
+			if !strings.HasPrefix(block, "# ") {
+				t.Errorf("want a reason above these differences:\n%s", block)
+			}
 		}
 	}
 }

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Runs rabbitmqadmin (Debian rabbitmq-server) against the management API at HTTP_URL.
+# Runs RabbitMQ's rabbitmqadmin against the management API at HTTP_URL.
 set -euo pipefail
+. "$(dirname "$0")/../peer/find.sh"
+rabbitmqadmin() { python3 "$rabbit_admin" "$@"; }
 address=${HTTP_URL#http://}
 admin() { rabbitmqadmin --host "${address%:*}" --port "${address##*:}" --vhost "$vhost" --format tsv "$@"; }
 check() { [ "$1" = "$2" ] || { echo "rabbitmqadmin: $3: '$1', want '$2'"; exit 1; }; }
