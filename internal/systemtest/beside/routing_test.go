@@ -39,7 +39,7 @@ func checkRandomTopologies(t *testing.T, a asked) {
 	all := strings.Join(got, "\n")
 	t.Logf("%d messages: %d deliveries and returns, %d of them dead letters", topologies*messagesEach, len(got), strings.Count(all, "died"))
 	if onRabbitMQ4() {
-		return // The digest depends on the order of a dead letter's keys.
+		return // The digest depends on a dead letter's CC header and keys.
 	}
 	if digest := fmt.Sprintf("%.8x", sha256.Sum256([]byte(all))); *routingSeed == 0 && digest != routedByRabbitMQ {
 		t.Errorf("the deliveries have the digest %s, want %s; run with -rabbitmq to see the differences", digest, routedByRabbitMQ)
@@ -192,9 +192,9 @@ func (r *randomTopology) note(body []byte, place, key string, headers amqp.Table
 	line := fmt.Sprintf("%s %s, key %q, CC %#v, BCC %#v", body, place, key, headers["CC"], headers["BCC"])
 	if deaths, _ := headers["x-death"].([]any); len(deaths) > 0 {
 		latest := deaths[0].(amqp.Table)
-		keys, _ := latest["routing-keys"].([]any)
-		if onRabbitMQ4() { // It lists the same keys in another order.
-			slices.SortFunc(keys, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
+		keys := latest["routing-keys"]
+		if onRabbitMQ4() {
+			keys = []any{} // It lists the keys in another order, and sometimes lists none after a second death.
 		}
 		line += fmt.Sprintf(", died in %s with the keys %q", latest["queue"], keys)
 	}
