@@ -138,17 +138,19 @@ func (c *Client) resume() {
 			c.toLeader(NewSubmit(s))
 		}
 	}
+	// Rejections precede MsgResumed. Once the session has resumed, the leader may delete their queue:
+	// another broker's request may be waiting, or an auto-delete queue may have lost its last consumer.
+	c.mu.callOrder = slices.DeleteFunc(c.mu.callOrder, func(n uint64) bool { return c.mu.calls.all[n] == nil })
+	c.sendCalls(func(m *Message) bool { return m.Kind == MsgDeadLetter })
 	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
-	order := c.mu.callOrder
-	c.mu.callOrder = nil
-	for _, n := range order {
-		w := c.mu.calls.all[n]
-		if w == nil {
-			continue
-		}
-		c.mu.callOrder = append(c.mu.callOrder, n)
-		if w.message.Kind != MsgAttach { // sendConsumers has already sent the MsgAttach calls.
-			m := w.message
+	c.sendCalls(func(m *Message) bool { return m.Kind != MsgDeadLetter && m.Kind != MsgAttach }) // sendConsumers has sent MsgAttach.
+}
+
+// sendCalls sends the pending calls that the function chooses, oldest first. REQUIRES: mu held, and
+// mu.callOrder lists only pending calls.
+func (c *Client) sendCalls(chosen func(*Message) bool) {
+	for _, n := range c.mu.callOrder {
+		if m := c.mu.calls.all[n].message; chosen(&m) {
 			c.toLeader(&m)
 		}
 	}

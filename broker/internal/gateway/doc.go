@@ -67,7 +67,7 @@
 //  1. The Client hears of a new leader (SetLeader) and sends MsgHello.
 //  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
 //     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
-//     first), MsgResumed, and the calls that have no answer yet.
+//     first), the unanswered MsgDeadLetter calls, MsgResumed, and the other calls that have no answer yet.
 //  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
 //     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to
 //     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
