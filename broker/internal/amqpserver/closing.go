@@ -132,8 +132,8 @@ func (c *connection) checkHangup(n int) {
 	c.server.closeQuietHolders()
 }
 
-// giveUp treats the client of a stalled connection as if it had closed its socket. Unlike abort,
-// giveUp keeps the publishes that have arrived. Safe from any goroutine.
+// giveUp treats the client of a stalled or broken connection as if it had closed its socket. Unlike
+// abort, giveUp keeps the publishes and settlements that have arrived. Safe from any goroutine.
 func (c *connection) giveUp(err error) {
 	c.setCause(err)
 	c.outbox.clientHasLeft()
@@ -142,13 +142,35 @@ func (c *connection) giveUp(err error) {
 	hangUp(c.socket)
 }
 
-// leave handles a client that disconnected while reading was paused. It releases the client's
+// precedesLeave reports whether a frame of a client that has left is handled before the client's
+// resources are released. Acks and rejections are, because they would be lost afterwards. Publishes may
+// stand between them, but only up to maxLateBytes and not during an alarm, since nothing slows them
+// down. Any other method ends the run: its handler could no longer wait for other brokers.
+func (c *connection) precedesLeave(f amqp.Frame) bool {
+	if c.state.Load() != connRunning {
+		return false
+	}
+	switch f.Type {
+	case amqp.FrameHeartbeat:
+		return true
+	case amqp.FrameMethod:
+		if id, _, _ := amqp.CutMethod(f.Payload); id != amqp.IDBasicPublish {
+			return id == amqp.IDBasicAck || id == amqp.IDBasicNack || id == amqp.IDBasicReject
+		}
+	}
+	c.latePublishes.bytes += len(f.Payload)
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	return c.outbox.mu.blocked == "" && c.latePublishes.bytes <= maxLateBytes
+}
+
+// leave handles a client that disconnected before all its frames were read. It releases the client's
 // resources and stops counting the client toward connection limits. Publishes that are still in the
 // socket are processed once publishers are unblocked. If no channel can have such publishes, the
 // connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
-		c.log.Info("client has left while reading was paused", "err", c.causeOr(io.EOF))
+		c.log.Info("client has left before all its frames were read", "err", c.causeOr(io.EOF))
 		c.outbox.end()
 	}
 	c.server.config.Sockets.Abandon(c.socket, c.evict)

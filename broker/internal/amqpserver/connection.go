@@ -149,7 +149,7 @@ func (c *connection) read(ctx context.Context) error {
 		}
 		if c.outbox.checkRead.Load() {
 			c.flush()
-			c.awaitReadable()
+			c.awaitReadable(frame)
 		}
 		switch {
 		case c.state.Load() != connRunning:
@@ -177,8 +177,8 @@ func (c *connection) wait(slot *slots.Slot, f func()) {
 }
 
 // awaitReadable waits while reading is paused. If the client disconnects meanwhile, its resources
-// are released at once.
-func (c *connection) awaitReadable() {
+// are released at once, unless the next frame has to be handled first.
+func (c *connection) awaitReadable(next amqp.Frame) {
 	// Pending output counts toward the memory that the connection holds, because the output stays in
 	// memory until the client reads it.
 	unread := c.outbox.unread()
@@ -187,6 +187,9 @@ func (c *connection) awaitReadable() {
 	for again := true; again; {
 		var left bool
 		c.wait(&c.slot, func() { c.relocations.whileIdle(func() { left = c.outbox.awaitReadable() }) })
+		if left && c.precedesLeave(next) {
+			return
+		}
 		if left {
 			c.leave()
 		}

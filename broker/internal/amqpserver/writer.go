@@ -78,8 +78,11 @@ func (w *writer) run() {
 		err := w.write(&out)
 		w.slot.End()
 		if err != nil {
-			out.tally.flush(w.conn)
-			w.conn.abort(fmt.Errorf("write: %w", err))
+			// The client is gone, but the frames that it sent before still count.
+			w.conn.giveUp(fmt.Errorf("write: %w", err))
+			for ok { // Drop the remaining output, so that the reader doesn't wait for it.
+				out, ok = w.conn.outbox.take(out)
+			}
 			return
 		}
 	}
