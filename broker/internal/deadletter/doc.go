@@ -26,6 +26,9 @@
 // Below format level 2, dead messages have no numbers. At those levels a dead letter may be enqueued
 // twice, and the next leader may deliver the original message again.
 //
+// A queue that ends with its connection leaves the topology while its jobs may be unfinished. Its group
+// keeps the queue and its last record until those jobs are done: see Source.LastRecord.
+//
 // As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.
 //
 // # Blocked jobs

@@ -54,8 +54,10 @@ type Message struct {
 // Source is the queue group in which messages died. It is safe for concurrent use.
 type Source interface {
 	ID() entry.GroupID
-	// HasQueue reports whether the given queue is currently in the group.
-	HasQueue(context.Context, entry.QueueID) bool
+	// LastRecord returns the record that a queue had when the topology unregistered it, and whether the
+	// group still has the queue. The record is nil if the queue was not unregistered, or if its vhost
+	// was deleted.
+	LastRecord(context.Context, entry.QueueID) (record *topology.Queue, there bool)
 	// Messages returns the messages whose ids are in the ranges. It omits messages that no longer exist.
 	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 }

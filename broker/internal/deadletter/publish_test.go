@@ -9,13 +9,16 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // sourceGroup is a stub Source whose messages are never read.
 type sourceGroup entry.GroupID
 
-func (g sourceGroup) ID() entry.GroupID                          { return entry.GroupID(g) }
-func (sourceGroup) HasQueue(context.Context, entry.QueueID) bool { return true }
+func (g sourceGroup) ID() entry.GroupID { return entry.GroupID(g) }
+func (sourceGroup) LastRecord(context.Context, entry.QueueID) (*topology.Queue, bool) {
+	return nil, true
+}
 
 func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error) {
 	return nil, nil

@@ -187,7 +187,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 				return blocked, nil
 			}
 			if err != nil {
-				if w.isDeleted(j.record) {
+				if _, there := j.Source.LastRecord(ctx, j.Queue); !there {
 					return nil, nil
 				}
 				w.config.Logger.Error("a dead message stays in its queue", "queue", j.record.Name, "vhost", j.record.Vhost,
@@ -208,24 +208,20 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	return nil, nil
 }
 
-// findQueue sets j.record, which stays nil if the queue was deleted.
+// findQueue sets j.record, which stays nil if the job's messages are deleted, or their vhost is.
 func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
 	// Check freshness before the lookup. In the opposite order, a refresh that ends between the two
 	// steps would make a stale lookup appear fresh.
 	fresh := w.isFresh(j)
 	w.config.View(func(s *topology.State) { j.record = s.QueueByID(j.Queue) })
-	if j.record != nil || fresh {
+	if j.record != nil {
 		return nil
 	}
 	// The local topology lacks the queue. If the group still has it, there are two possible causes:
-	// the topology is behind, or the queue is being deleted and the group is waiting for this job.
-	if j.Source.HasQueue(ctx, j.Queue) {
+	// the queue is being deleted and the group is waiting for this job, or the topology is behind.
+	var there bool
+	if j.record, there = j.Source.LastRecord(ctx, j.Queue); j.record == nil && there && !fresh {
 		return &w.mu.staleTopology
 	}
 	return nil
-}
-
-func (w *Worker) isDeleted(q *topology.Queue) (deleted bool) {
-	w.config.View(func(s *topology.State) { deleted = s.QueueByID(q.ID) == nil })
-	return deleted
 }

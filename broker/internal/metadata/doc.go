@@ -36,5 +36,6 @@
 // later. Each retry first checks that the queue is still absent from its group: see the type "removals".
 //
 // A queue that is deleted along with its vhost, connection or broker is unregistered first. Every
-// broker then deletes the queue from the groups that the broker leads.
+// broker then deletes the queue from the groups that the broker leads. A group finishes the queue's dead
+// letters before it deletes the queue, unless the vhost is gone.
 package metadata

@@ -317,16 +317,24 @@ func (m *Store) Leads(q *topology.Queue) bool {
 
 // discard drops the contents of unregistered queues from the groups that this broker leads. It is
 // needed for queues that are deleted together with their vhost, connection or broker. After
-// DeleteQueue nothing is left to drop.
-func (m *Store) discard(queues []*topology.Queue) {
+// DeleteQueue nothing is left to drop. The second argument lists the deleted vhosts.
+//
+// REQUIRES: the topology's write lock is held. So if the dead-letter worker misses a queue in the
+// topology and then asks the queue's group, the group already has the queue's last record.
+func (m *Store) discard(queues []*topology.Queue, vhosts []string) {
 	for _, q := range queues {
 		if m.Leads(q) {
 			m.Counters.QueuesDeleted.Add(1)
 		}
 		for _, id := range []entry.GroupID{q.Group, q.Next, q.Former} {
 			if g := m.Groups.Get(id); g != nil && id != entry.Topology {
-				g.Discard(q.ID)
+				g.Discard(q)
 			}
+		}
+	}
+	for _, vhost := range vhosts {
+		for _, g := range m.Groups.All() {
+			g.DiscardDeadLetters(vhost)
 		}
 	}
 }

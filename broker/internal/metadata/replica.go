@@ -172,6 +172,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.formatLevel.Store(r.mu.state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()
+	r.store.discard(fx.QueuesDeleted, fx.VhostsDeleted)
 	r.applied.Broadcast()
 	r.mu.Unlock()
 	if err != nil {
@@ -183,9 +184,6 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	if fx.Changed {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1)
-	}
-	if len(fx.QueuesDeleted) > 0 {
-		r.store.discard(fx.QueuesDeleted)
 	}
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
 		r.store.applyPolicies(fx.QueuesConfigured)
@@ -317,20 +315,33 @@ func (r *replica) adopt(state *topology.State) {
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()
 	r.noteLinks()
+	added, deleted := missing(state, old), missing(old, state)
+	r.store.discard(deleted, emptiedVhosts(old, state))
 	r.applied.Broadcast()
 	r.mu.Unlock()
-	added, deleted := missing(state, old), missing(old, state)
 	r.quorums.change(added, deleted)
 	r.version.Add(1)
 	r.relocated(state.Applied(), differences(old, state))
-	if len(deleted) > 0 {
-		r.store.discard(deleted)
-	}
 	if r.isCurrent() {
 		r.store.applyPolicies(state.AllQueues())
 	}
 	r.store.Observer.OnDeleted(nil, nil)
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
+}
+
+// emptiedVhosts returns the vhosts of the old state that have kept none of their queues. A checkpoint
+// doesn't tell such a vhost from one that was deleted and created again.
+func emptiedVhosts(old, state *topology.State) (names []string) {
+	kept := make(map[string]bool)
+	for _, q := range old.AllQueues() {
+		kept[q.Vhost] = kept[q.Vhost] || state.QueueByID(q.ID) != nil
+	}
+	for _, vhost := range old.Vhosts() {
+		if !kept[vhost.Name] {
+			names = append(names, vhost.Name)
+		}
+	}
+	return names
 }
 
 // missing returns the queues of the first state that the second lacks.

@@ -27,6 +27,9 @@ const maxStartedDeaths = 1 << 16
 type deadLettering struct {
 	queues map[entry.QueueID]*deadLetterJobs // the queues in which messages have died
 	due    []*deadLetterJobs                 // queues that may have jobs to start; duplicates are allowed
+	// unregistered holds the last records of the queues that the topology has dropped and the group
+	// still has. The worker needs a queue's record to route its dead letters.
+	unregistered map[entry.QueueID]*topology.Queue
 }
 
 // deadLetterJobs are the unfinished jobs of one queue, in order.
@@ -103,6 +106,20 @@ func (g *Group) removeDead() {
 	})
 }
 
+// removeDeadNow does the work of removeDead before the round ends, so that every message that has died
+// has a job. Waiting consumers go first, as at the end of a round. Their deliveries are sent at once. If
+// the deliveries stayed buffered and a gateway resumed later in this round, that gateway would miss
+// them, and no other consumer would get them.
+func (g *Group) removeDeadNow() {
+	if g.dispatcher == nil || g.loop.Err() != nil || g.server.Recovering() {
+		return
+	}
+	g.dispatcher.AdvanceClock(g.time())
+	g.dispatch()
+	g.sendDeliveries()
+	g.removeDead()
+}
+
 // reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
 // calls the callback afterwards, unless the loop ends first.
 //
@@ -140,6 +157,7 @@ func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.Chann
 // logged.
 func (g *Group) inheritDeadLettering() {
 	g.deadLettering.queues = make(map[entry.QueueID]*deadLetterJobs)
+	g.deadLettering.unregistered = make(map[entry.QueueID]*topology.Queue)
 	for _, run := range g.dispatcher.InheritDead() {
 		g.deadLetter(run.Queue, run.Cause, 0, run.Ranges, func() {}).last = run.Last
 		g.deadLettering.queues[run.Queue].last = run.Last
@@ -274,6 +292,7 @@ func (g *Group) finishDeadLettering(q entry.QueueID) {
 func (g *Group) forgetDeadLettering(q entry.QueueID) {
 	if _, there := g.state.Queue(q); !there && !g.isDeadLettering(q) {
 		delete(g.deadLettering.queues, q)
+		delete(g.deadLettering.unregistered, q)
 	}
 }
 
@@ -322,10 +341,17 @@ func (g *Group) AwaitDeadLetters(ctx context.Context) {
 	}
 }
 
-// HasQueue implements deadletter.Source. Safe from any goroutine.
-func (g *Group) HasQueue(ctx context.Context, q entry.QueueID) bool {
-	there, _ := raftgroup.Ask(ctx, g.loop, func() bool { _, there := g.state.Queue(q); return there })
-	return there
+// LastRecord implements deadletter.Source. Safe from any goroutine.
+func (g *Group) LastRecord(ctx context.Context, q entry.QueueID) (*topology.Queue, bool) {
+	type answer struct {
+		record *topology.Queue
+		there  bool
+	}
+	a, _ := raftgroup.Ask(ctx, g.loop, func() answer {
+		_, there := g.state.Queue(q)
+		return answer{g.deadLettering.unregistered[q], there}
+	})
+	return a.record, a.there
 }
 
 // Messages implements deadletter.Source. Safe from any goroutine.

@@ -1,9 +1,12 @@
 package queuegroup
 
 import (
+	"maps"
+
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -25,6 +28,7 @@ func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply fun
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
 		g.afterDeletion(from, m.Queue, func() {
+			g.removeDeadNow() // A publish or a requeue of this round may have made messages die.
 			switch {
 			case ifUnused && g.dispatcher.Consumers(m.Queue) > 0:
 				reply(gateway.NewReply(gateway.ErrInUse))
@@ -83,13 +87,35 @@ func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) 
 	}
 }
 
-// Discard deletes a queue if it exists and this broker leads the group. Safe from any goroutine.
-func (g *Group) Discard(q entry.QueueID) {
+// Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads
+// the group. It first finishes the dead letters of all earlier rejections, requeues and publishes.
+// Safe from any goroutine.
+func (g *Group) Discard(record *topology.Queue) {
+	q := record.ID
+	holds := func() bool {
+		_, there := g.state.Queue(q)
+		return there && g.loop.Term() != 0 && g.loop.Err() == nil
+	}
 	g.loop.Call(func() {
-		g.afterDeadLettering(q, func() {
-			if _, there := g.state.Queue(q); there && g.loop.Term() != 0 {
-				g.ownOps = queue.AppendDelete(g.ownOps, q, false)
-			}
+		if !holds() {
+			return
+		}
+		g.deadLettering.unregistered[q] = record
+		g.loop.After(func() {
+			g.removeDeadNow()
+			g.afterDeadLettering(q, func() {
+				if holds() {
+					g.ownOps = queue.AppendDelete(g.ownOps, q, false)
+				}
+			})
 		})
+	})
+}
+
+// DiscardDeadLetters gives up the unfinished dead letters of a deleted vhost's queues. They must not
+// reach a later vhost of the same name. Call it after Discard. Safe from any goroutine.
+func (g *Group) DiscardDeadLetters(vhost string) {
+	g.loop.Call(func() {
+		maps.DeleteFunc(g.deadLettering.unregistered, func(_ entry.QueueID, q *topology.Queue) bool { return q.Vhost == vhost })
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -151,4 +153,76 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []error{nil}) {
 		t.Errorf("the delete returned %v, the queue exists: %v; want nil and false", *told, there)
 	}
+}
+
+// Regression: a queue was deleted in the round in which publishes made it overflow. The surplus messages
+// had no job yet, and were deleted with the queue.
+func TestDeletionWaitsForDeathsOfEarlierPublishes(t *testing.T) {
+	for name, end := range map[string]func(*leaderUnderTest){
+		"a client deletes the queue": func(u *leaderUnderTest) {
+			u.peers[0].Client.Call(gateway.NewDelete(newQueue, false, false, false), func(*gateway.Message) {})
+		},
+		"the queue ends with its connection": func(u *leaderUnderTest) { u.Discard(&topology.Queue{ID: newQueue}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := newLeaderUnderTest(t, "b1")
+			worker := &deadLetterLog{}
+			u.config.DeadLetters = worker
+			ops := queue.AppendCreate(raftgroup.TakeOps(), newQueue, queue.Settings{Vhost: "/", Name: "new", LimitsLength: true})
+			u.peers[0].Submit(&gateway.Submission{Ops: ops})
+			u.run()
+			ops = queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{newQueue}, nil, nil, []byte{0, 0}, 0)
+			u.peers[0].Submit(&gateway.Submission{Ops: ops})
+			end(u)
+			u.run()
+			if _, there := u.state.Queue(newQueue); !there || len(worker.taken) != 1 {
+				t.Errorf("BROKEN PROMISE: the queue exists: %v, and the worker has %d jobs; want true and 1", there, len(worker.taken))
+			}
+		})
+	}
+}
+
+// Regression: a gateway repeated its rejections only after it had resumed its session. A deletion that
+// waited for the new leader's recovery overtook them.
+func TestDeletionWaitsForRepeatedRejections(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1", "b2")
+	u.config.DeadLetters = &deadLetterLog{}
+	u.setConsensus(&laterConsensus{u.consensus, 1})
+	b1, b2 := u.peers[0], u.peers[1]
+	b2.consume(1)
+	u.publish(1)
+	b2.expect("1")
+	u.leadsAnew("b1", "b2")
+	b2.DeadLetter(b2.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
+	b1.SetLeader("leader", 2)
+	deleted := b1.asksToDelete(conditions{})
+	u.run()
+	direct := b2.Remote
+	var onLink []*gateway.Message
+	b2.Remote = link(func(m *gateway.Message) bool { onLink = append(onLink, m); return true })
+	b2.SetLeader("leader", 2)
+	for _, m := range onLink { // The leader is faster than the link.
+		direct.SendTo("leader", gateway.ToLeader, m)
+		u.run()
+	}
+	if !slices.Equal(*deleted, []error{gateway.ErrDeadLettering}) {
+		t.Errorf("BROKEN PROMISE: the delete returned %v, want ErrDeadLettering", *deleted)
+	}
+}
+
+// Regression: a failed leader reported unfinished dead letters as finished. The gateway then told the
+// next leader to delete the queue without waiting for them.
+func TestEndedLoopDoesNotEndTheWaitForDeadLetters(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	u.config.DeadLetters = &deadLetterLog{}
+	b1 := u.peers[0]
+	b1.consume(1)
+	u.publish(1)
+	for range 2 { // A repeated rejection waits in the same way.
+		b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() { t.Error("a rejection was answered") })
+	}
+	await := &gateway.Message{Kind: gateway.MsgAwaitDeadLetters, Queue: linkQueue}
+	b1.Client.Call(await, func(*gateway.Message) { t.Error("the wait for dead letters was answered") })
+	u.run()
+	u.End(raftgroup.ErrStopping)
 }

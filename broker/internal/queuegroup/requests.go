@@ -48,7 +48,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
 	case gateway.MsgAwaitDeadLetters:
-		g.afterDeadLettering(m.Queue, done)
+		g.afterDeadLettering(m.Queue, whileServed(from, done))
 	case gateway.MsgDemand:
 		g.demandCalls = append(g.demandCalls, demandCall{from, m, g.loop.Now()})
 	case gateway.MsgAdopt:
@@ -61,7 +61,17 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		number, first := m.Delayed()
 		reply(gateway.NewDelayedReply(g.time(), g.state.DepartedDelayed(m.Queue, number, first, gateway.MaxDelayed)))
 	case gateway.MsgDeadLetter:
-		g.reject(m.Channel, m.Queue, m.Ranges, done)
+		g.reject(m.Channel, m.Queue, m.Ranges, whileServed(from, done))
+	}
+}
+
+// whileServed wraps the reply to a call that waits for dead letters. The wait also ends when the loop
+// does. The dead letters are then unfinished, so the gateway gets no reply and asks the next leader.
+func whileServed(from *gateway.Session, reply func()) func() {
+	return func() {
+		if from.Served() {
+			reply()
+		}
 	}
 }
 
@@ -183,13 +193,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			from.AfterReadIndex(func() { take(true) }) // Wait for pending requeues, because their messages come first.
 			return
 		}
-		g.dispatcher.AdvanceClock(g.time())
-		// Waiting consumers go first. Send their deliveries at once. If the deliveries stayed buffered and a
-		// gateway resumed later in this round of the loop, that gateway would miss them, and no other
-		// consumer would get them.
-		g.dispatch()
-		g.sendDeliveries()
-		g.removeDead() // A queue above its length limit must drop its oldest messages rather than deliver them.
+		g.removeDeadNow() // A queue above its length limit must drop its oldest messages rather than deliver them.
 		d, remaining, found := g.dispatcher.Get(q, channel, false)
 		switch {
 		case found:
