@@ -18,7 +18,8 @@ func compareCommand(binary string) *cli.Command {
 	text := "Runs scenarios on MirrorMQ and on each broker of --against in turn (A B B A). Each\n" +
 		"run starts fresh brokers on loopback, in a temporary directory, and stops them before\n" +
 		"the next run. The output shows the medians, the ratios of the medians, and the range\n" +
-		"of the ratios over the rounds. RabbitMQ is Debian's package with quorum queues. The\n" +
+		"of the ratios over the rounds. RabbitMQ runs with quorum queues. It is the one in the\n" +
+		"directory $RABBIT_PREFIX, as conda-forge installs it, or else the system's. The\n" +
 		"others are built into this program. The broker 'jetstream' is a NATS server that syncs\n" +
 		"its disk every two minutes; 'jetstream-sync' syncs every write. The broker 'null'\n" +
 		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +

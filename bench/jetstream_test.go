@@ -39,9 +39,8 @@ func startJetStream(t *testing.T) (url string) {
 	return "nats://" + addresses[0]
 }
 
-// The test is not parallel: if JetStream stalls for two seconds, the driver resends messages and
-// causes duplicates.
 func TestJetStreamDriverCompletesARun(t *testing.T) {
+	t.Parallel()
 	url := startJetStream(t)
 	cases := map[string]func(*Scenario){
 		"one queue":     func(*Scenario) {},

@@ -134,6 +134,11 @@ func newRun(scenario Scenario) (*run, error) {
 	if err := scenario.validate(); err != nil {
 		return nil, err
 	}
+	// Only a killed broker calls for an early resend. Otherwise it would turn a short stall into duplicates.
+	if j, ok := scenario.Driver.(driver.JetStream); ok && scenario.KillAfter == 0 {
+		j.ResendAfter = scenario.Drain
+		scenario.Driver = j
+	}
 	return &run{Scenario: scenario, id: rand.Uint64(), alarmTail: 3 * time.Millisecond}, nil
 }
 

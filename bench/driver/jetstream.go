@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,9 @@ import (
 type JetStream struct {
 	// Replicas is the number of replicas of each stream and consumer: 1 or 3.
 	Replicas int
+	// ResendAfter is how long a publish or a delivery waits for its ack before it is sent again, which
+	// may double the message. Zero means 2 s for a publish and 10 s for a delivery.
+	ResendAfter time.Duration
 }
 
 const (
@@ -44,13 +48,14 @@ const (
 type natsConn struct {
 	conn    *nats.Conn
 	js      jetstream.JetStream
+	ackWait time.Duration
 	failed  chan error // capacity 1
 	closing atomic.Bool
 	closed  chan struct{}
 }
 
-func dialJetStream(url string) (*natsConn, error) {
-	c := &natsConn{failed: make(chan error, 1), closed: make(chan struct{})}
+func (j JetStream) dial(url string) (*natsConn, error) {
+	c := &natsConn{ackWait: cmp.Or(j.ResendAfter, jetStreamAckWait), failed: make(chan error, 1), closed: make(chan struct{})}
 	var err error
 	c.conn, err = nats.Connect(url, nats.NoReconnect(), nats.ClosedHandler(func(conn *nats.Conn) {
 		if !c.closing.Load() {
@@ -62,7 +67,7 @@ func dialJetStream(url string) (*natsConn, error) {
 		return nil, fmt.Errorf("driver: connect: %w", err)
 	}
 	c.js, err = jetstream.New(c.conn,
-		jetstream.WithPublishAsyncMaxPending(jetStreamPending), jetstream.WithPublishAsyncTimeout(jetStreamAckWait),
+		jetstream.WithPublishAsyncMaxPending(jetStreamPending), jetstream.WithPublishAsyncTimeout(c.ackWait),
 		jetstream.WithDefaultTimeout(jetStreamTimeout))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: jetstream: %w", err), c.Close())
@@ -87,16 +92,17 @@ func (c *natsConn) Close() error {
 
 type jetStreamAdmin struct {
 	*natsConn
-	replicas int
+	replicas  int
+	redeliver time.Duration
 }
 
 // OpenAdmin implements Driver.
 func (j JetStream) OpenAdmin(url string) (Admin, error) {
-	c, err := dialJetStream(url)
+	c, err := j.dial(url)
 	if err != nil {
 		return nil, err
 	}
-	return &jetStreamAdmin{natsConn: c, replicas: max(j.Replicas, 1)}, nil
+	return &jetStreamAdmin{natsConn: c, replicas: max(j.Replicas, 1), redeliver: cmp.Or(j.ResendAfter, jetStreamRedeliver)}, nil
 }
 
 // streams maps the topology to streams: it returns the durable consumers by stream name.
@@ -134,7 +140,7 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 		for _, name := range consumers {
 			err := retried(ctx, func() error {
 				_, err := a.js.CreateOrUpdateConsumer(ctx, stream, jetstream.ConsumerConfig{
-					Durable: name, AckPolicy: jetstream.AckExplicitPolicy, AckWait: jetStreamRedeliver, MaxAckPending: max(t.MaxUnacked, 1),
+					Durable: name, AckPolicy: jetstream.AckExplicitPolicy, AckWait: a.redeliver, MaxAckPending: max(t.MaxUnacked, 1),
 				})
 				return err
 			})
@@ -187,7 +193,7 @@ type jetStreamPublisher struct {
 
 // OpenPublisher implements Driver.
 func (j JetStream) OpenPublisher(url string, to Route, confirmed func(tag uint64, multiple, ack bool)) (Publisher, error) {
-	c, err := dialJetStream(url)
+	c, err := j.dial(url)
 	if err != nil {
 		return nil, err
 	}
@@ -267,7 +273,7 @@ func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
 	return retried(ctx, func() error {
-		once, cancel := context.WithTimeout(ctx, jetStreamAckWait)
+		once, cancel := context.WithTimeout(ctx, p.ackWait)
 		defer cancel()
 		_, err := p.js.Publish(once, m.Subject, m.Data)
 		return err
@@ -308,7 +314,7 @@ type jetStreamConsumer struct {
 
 // OpenConsumer implements Driver.
 func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error) {
-	c, err := dialJetStream(url)
+	c, err := j.dial(url)
 	if err != nil {
 		return nil, err
 	}
