@@ -31,13 +31,15 @@ const (
 	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
 	// dialed about once a second.
 	firstDetourAfter = 2 * time.Second
-	// searchEvery limits the hellos that are relayed to a peer that is down: only one hello in
-	// searchEvery is relayed.
+	// searchEvery limits the hellos that are relayed to a peer that is down and has sent no hello on
+	// any path for searchAfter: only one hello in searchEvery is relayed.
 	searchEvery = 5
+	searchAfter = time.Second
 )
 
 // peerPath chooses the path to a peer. It reads no clock: its methods take the time as an argument.
 type peerPath struct {
+	alive  time.Time             // time of the last hello on any path
 	heard  time.Time             // time of the last direct hello
 	mutual time.Time             // time of the last mutual hello: a direct hello in which the peer reports that it hears this broker directly
 	since  time.Time             // start of the current unbroken series of mutual hellos
@@ -56,6 +58,7 @@ func newPath(now time.Time) *peerPath {
 // hello records a hello from the peer. via is the broker that relayed the hello, or noDetour.
 // hearsUs is true if the peer hears this broker directly.
 func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
+	w.alive = now
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {
 			w.others = now
@@ -83,7 +86,11 @@ func (w *peerPath) pause(now time.Time, late time.Duration) {
 	for n := range w.by {
 		w.by[n] = w.by[n].Add(late)
 	}
-	w.others, w.paused = time.Time{}, now
+	// The proof of a detour goes on. If it began anew, a broker that pauses often would never finish it.
+	if !w.others.IsZero() {
+		w.others = w.others.Add(min(late, now.Sub(w.others))) // The hello may have arrived after the pause.
+	}
+	w.paused = now
 }
 
 // isDetourProved reports whether hellos have arrived only through relays for long enough to justify
@@ -160,8 +167,9 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 
 // helloOnDetours sends a hello to a peer through all other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
-	if !m.b.config.Detours() || !m.path(n).isCut(time.Now()) && !m.b.detours.has(n) ||
-		m.b.epochs[n].Load() == 0 && m.hellos%searchEvery != 0 {
+	w, now := m.path(n), time.Now()
+	if !m.b.config.Detours() || !w.isCut(now) && !m.b.detours.has(n) ||
+		m.b.epochs[n].Load() == 0 && now.Sub(w.alive) > searchAfter && m.hellos%searchEvery != 0 {
 		return
 	}
 	for _, v := range m.b.roster().others {

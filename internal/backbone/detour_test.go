@@ -60,13 +60,16 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 			w := c.wire()
 			c.startAll()
 			b1, b2 := c.live["b1"], c.live["b2"]
-			cut := time.Now()
+			cut, downsBefore := time.Now(), b1.count("down", "b2")+b2.count("down", "b1")
 			w.between("b1", "b2", mode)
 			b1.awaitDetour(t, "b2")
 			b2.awaitDetour(t, "b1")
 			b1.awaitOpen(t, Gateway, "b2")
 			b2.awaitOpen(t, Gateway, "b1")
 			t.Logf("traffic resumed after %v", time.Since(cut))
+			if n := b1.count("down", "b2") + b2.count("down", "b1") - downsBefore; n > 2 {
+				t.Errorf("the cut caused %d calls of PeerDown, want at most one at each end", n)
+			}
 
 			// Send a message larger than one frame to both peers at once.
 			large := bytes.Repeat([]byte("0123456789abcdef"), 100<<10/16)
@@ -165,5 +168,43 @@ func TestLateHellosOnABusyMachineCauseNoDetour(t *testing.T) {
 		if got, want := w.choose(paused.Add(since)) == 3, since == busyProvedAfter; got != want {
 			t.Fatalf("%v after a pause, the path uses the detour: got %v, want %v", since, got, want)
 		}
+	}
+}
+
+func TestPausesDoNotRestartTheProofOfADetour(t *testing.T) {
+	const pause = time.Second
+	for _, helloFirst := range []bool{false, true} { // After a pause, a hello may be handled before the tick.
+		now := time.Now()
+		w := newPath(now.Add(-time.Minute))
+		for ran := time.Duration(0); ran <= busyProvedAfter; ran += helloEvery {
+			now = now.Add(helloEvery + pause)
+			if helloFirst {
+				w.hello(now, 3, false)
+			}
+			w.pause(now, pause)
+			w.hello(now, 3, false)
+			if got, want := w.choose(now) == 3, ran == busyProvedAfter; got != want {
+				t.Fatalf("after running for %v between pauses, the path uses the detour: got %v, want %v", ran, got, want)
+			}
+		}
+	}
+}
+
+func TestAPeerBehindACutStaysDownUntilTheDetourIsInUse(t *testing.T) {
+	r := newRecorder()
+	config := newCluster(t, 3, nil).configs["b1"]
+	config.Handler, config.Detours = r, func() bool { return true }
+	b := newBackbone(config.withDefaults())
+	m, cut := newMembership(b), time.Now().Add(firstDetourAfter)
+	hello := event{kind: eventHello, peer: 1, epoch: 7, heard: b.epoch, pair: b.roster().pairs[1], direct: true, via: noDetour}
+	m.handle(hello, cut)
+	hello.direct, hello.via = false, 2
+	for since := time.Duration(0); since <= provedAfter; since += provedAfter / 10 {
+		now := cut.Add(2*detourAfter + since)
+		m.handle(event{kind: eventUnreachable, peer: 1}, now)
+		m.handle(hello, now)
+	}
+	if downs, ups, relay := r.count("down", "b2"), r.count("up", "b2"), b.Detour("b2"); downs != 1 || ups != 2 || relay != "b3" {
+		t.Errorf("b2 went down %d times, came up %d times and has the relay %q; want 1, 2 and b3", downs, ups, relay)
 	}
 }

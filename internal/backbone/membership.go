@@ -152,6 +152,9 @@ func (m *membership) handle(e event, now time.Time) {
 	case eventHello:
 		if m.path(e.peer).hello(now, e.via, e.direct); e.via != noDetour {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
+			if !p.up && !m.b.detours.has(e.peer) {
+				return // The links would open over the cut route, and that would take the peer down again.
+			}
 		}
 		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it no longer hears this broker, or was restarted")
 	case eventLeave:
