@@ -64,3 +64,24 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 		t.Error("CHANGELOG.md has no entries")
 	}
 }
+
+func TestMakeCommandsNamedInDocsExist(t *testing.T) {
+	commands := map[string]bool{}
+	for file, definition := range map[string]string{"Makefile": `(?m)^([a-z-]+):.*## ()`, ".ci/suite": `(?m)^(suite|measure)_([a-z-]+)\(\)`} {
+		text, err := os.ReadFile(filepath.Join(root, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range regexp.MustCompile(definition).FindAllStringSubmatch(string(text), -1) {
+			commands[match[1]+" "+match[2]] = true
+		}
+	}
+	named := regexp.MustCompile("(?m)(?:^|`)(?:\\w+=\\S+ )?make ([a-z-]+)(?: NAME=([a-z-]+))?")
+	for _, p := range markdownPages(t) {
+		for _, match := range named.FindAllStringSubmatch(p.text, -1) {
+			if p.path != "CHANGELOG.md" && !commands[match[1]+" "+match[2]] {
+				t.Errorf("%s names %s, which the Makefile and .ci/suite don't have", p.path, match[0])
+			}
+		}
+	}
+}
