@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // answering returns an option that makes each broker answer with its name and the request. The
@@ -36,11 +38,38 @@ func (c *cluster) asker() (Config, []string) {
 	return Config{Name: "new", Listen: freePorts(c.t, 1)[0], Secret: "test"}, addresses
 }
 
-func (c *cluster) ask(config Config, addresses []string, patience time.Duration) (string, error) {
+func (c *cluster) ask(config Config, addresses []string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	answer, err := Ask(ctx, config, addresses, []byte("a request"))
 	return string(answer), err
+}
+
+// wantRetry cancels Ask once it retries for the given reasons, and checks that its error names them.
+// On a busy machine an attempt may fail for another reason, such as a timeout.
+func (c *cluster) wantRetry(config Config, addresses []string, reasons ...string) {
+	c.t.Helper()
+	wait.Until(c.t, fmt.Sprintf("a canceled Ask with the reasons %q", reasons), func() error {
+		ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+		defer cancel()
+		retries := &lines{wake: make(chan struct{}, 1), want: "retrying"}
+		config.Logger = slog.New(slog.NewTextHandler(retries, nil))
+		go func() {
+			select {
+			case <-retries.wake:
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
+		_, err := Ask(ctx, config, addresses, []byte("a request"))
+		if !errors.Is(err, context.Canceled) {
+			c.t.Fatalf("Ask returned %v, want retries until it is canceled", err)
+		}
+		if slices.ContainsFunc(reasons, func(reason string) bool { return !strings.Contains(err.Error(), reason) }) {
+			return err
+		}
+		return nil
+	})
 }
 
 func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
@@ -50,7 +79,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 	c.startAll()
 	config, addresses := c.asker()
 	for range 3 {
-		answer, err := c.ask(config, addresses, patience)
+		answer, err := c.ask(config, addresses)
 		if err != nil || !strings.HasSuffix(answer, " heard a request") {
 			t.Fatalf("Ask = %q, %v; want a broker's answer", answer, err)
 		}
@@ -63,7 +92,7 @@ func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if _, err := c.ask(config, addresses, patience); err == nil || !strings.Contains(err.Error(), config.Listen) || answered.Load() != 3 {
+	if _, err := c.ask(config, addresses); err == nil || !strings.Contains(err.Error(), config.Listen) || answered.Load() != 3 {
 		t.Errorf("with its listen address in use, Ask returned %v; want an error that names the address, and no request sent", err)
 	}
 	c.eachPair(func(name string, r *recorder, peer string) {
@@ -102,7 +131,7 @@ func TestAskReportsRefusalsAtOnce(t *testing.T) {
 			config, addresses := c.asker()
 			test.change(&config)
 			began := time.Now()
-			answer, err := c.ask(config, addresses, patience)
+			answer, err := c.ask(config, addresses)
 			switch {
 			case test.want == "" && (err != nil || answer != "b1 heard a request"):
 				t.Errorf("Ask = %q, %v; want b1's answer", answer, err)
@@ -119,19 +148,13 @@ func TestAskRetriesUntilABrokerAnswers(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	b1 := c.start("b1") // Like an earlier release, b1 accepts no join requests.
 	config, addresses := c.asker()
-	const short = 700 * time.Millisecond
-	if _, err := c.ask(config, addresses, short); !errors.Is(err, context.DeadlineExceeded) ||
-		!strings.Contains(err.Error(), c.configs["b1"].Peers["b1"]+": it accepts no join requests") || !strings.Contains(err.Error(), c.configs["b2"].Peers["b2"]+": dial tcp") {
-		t.Errorf("Ask returned %v, want a timeout with the reason for each address", err)
-	}
+	c.wantRetry(config, addresses, c.configs["b1"].Peers["b1"]+": it accepts no join requests", c.configs["b2"].Peers["b2"]+": dial tcp")
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	if _, err := c.ask(config, []string{silent.Addr().String()}, reachTime+askPause); err == nil || !strings.Contains(err.Error(), silent.Addr().String()+": it listens and says nothing") {
-		t.Errorf("Ask returned %v, want an error about the silent listener", err)
-	}
+	c.wantRetry(config, []string{silent.Addr().String()}, silent.Addr().String()+": it listens and says nothing")
 
 	// While Ask retries, start a broker that accepts join requests.
 	var answered atomic.Int64
@@ -142,7 +165,7 @@ func TestAskRetriesUntilABrokerAnswers(t *testing.T) {
 	config.Logger = slog.New(slog.NewTextHandler(waits, nil))
 	answer := make(chan string)
 	go func() {
-		text, err := c.ask(config, addresses, patience)
+		text, err := c.ask(config, addresses)
 		answer <- fmt.Sprint(text, err)
 	}()
 	waits.await(t)
@@ -176,7 +199,7 @@ func TestAskTriesAnotherBrokerIfTheFirstDies(t *testing.T) {
 	config, addresses := c.asker()
 	answer := make(chan string)
 	go func() {
-		text, err := c.ask(config, addresses, patience)
+		text, err := c.ask(config, addresses)
 		answer <- fmt.Sprint(text, err)
 	}()
 	first := <-asked
@@ -201,7 +224,7 @@ func TestABrokerWithoutAnAnswerIsAskedAgain(t *testing.T) {
 	})
 	c.start("b1")
 	config, addresses := c.asker()
-	if answer, err := c.ask(config, addresses, patience); answer != "" || err != nil || asked.Load() != 3 {
+	if answer, err := c.ask(config, addresses); answer != "" || err != nil || asked.Load() != 3 {
 		t.Errorf("Ask = %q, %v after %d requests, want an empty answer after 3", answer, err, asked.Load())
 	}
 }
@@ -234,7 +257,7 @@ func TestAskRejectsOversizedRequestsAndAnswers(t *testing.T) {
 	})
 	c.start("b1")
 	config, addresses := c.asker()
-	if _, err := c.ask(config, addresses, patience); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "an answer of 1025 bytes") {
+	if _, err := c.ask(config, addresses); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "an answer of 1025 bytes") {
 		t.Errorf("Ask returned %v, want ErrRefused with the answer's size", err)
 	}
 	if _, err := Ask(t.Context(), config, addresses, make([]byte, mebibyte+1)); !errors.Is(err, ErrTooLarge) {

@@ -174,12 +174,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 
 	killed := time.Now()
 	c.stop("b3")
-	b1.awaitCount(t, "down", "b3", 1)
-	took := b1.last("down", "b3").at.Sub(killed)
-	t.Logf("the peer was reported down after %v", took)
-	if took > 500*time.Millisecond {
-		t.Errorf("the peer was reported down after %v, want at most 500ms", took)
-	}
+	b1.wantDownWithin(t, "b3", killed, 500*time.Millisecond)
 	b1.awaitCount(t, "broken", "b3", 1)
 	if err := b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("without b3")); !errors.Is(err, ErrDown) {
 		t.Errorf("sending to a peer that is down returned %v, want ErrDown", err)

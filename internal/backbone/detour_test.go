@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
@@ -48,7 +51,7 @@ func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 
 func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	t.Parallel()
-	for name, mode := range map[string]wire{"closed": wireCut, "silent": wireSwallows} {
+	for name, mode := range map[string]proxy.Mode{"closed": proxy.Broken, "silent": proxy.Drops} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3, func(config *Config) {
@@ -87,7 +90,7 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 				t.Errorf("PeerDown calls for b2 went from %d to %d, and b2 was last heard %v after the cut; want no new call, and b2 heard since the cut", downs, got, b1.b.Heard("b2").Sub(cut))
 			}
 
-			w.between("b1", "b2", wirePasses)
+			w.between("b1", "b2", proxy.Passes)
 			b1.awaitDirect(t, "b2")
 			b2.awaitDirect(t, "b1")
 			c.awaitMesh()
@@ -101,13 +104,11 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 // sendAll sends a message to several brokers. It retries each link until the link has room.
 func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 	t.Helper()
-	ticker := time.NewTicker(time.Millisecond)
-	defer ticker.Stop()
-	for deadline := time.Now().Add(patience); len(to) > 0; <-ticker.C {
+	wait.Until(t, "room on the links", func() error {
 		var refused *SendError
 		err := r.b.SendLink(Gateway, to, message...)
-		if err != nil && (!errors.As(err, &refused) || time.Now().After(deadline)) {
-			t.Fatalf("SendLink returned %v, want nil or, until the deadline, a *SendError", err)
+		if err != nil && !errors.As(err, &refused) {
+			t.Fatalf("SendLink returned %v, want nil or a *SendError", err)
 		}
 		to = nil
 		if refused != nil {
@@ -118,7 +119,8 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 				to = append(to, refusal.To)
 			}
 		}
-	}
+		return err
+	})
 }
 
 // awaitArrival waits until the receiver has the given total of messages from r. On a busy machine the
@@ -127,19 +129,18 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for deadline := time.Now().Add(patience); to.count("message", self) < messages; <-ticker.C {
+	wait.Until(t, fmt.Sprintf("%d messages from %s at %s", messages, self, name), func() error {
 		if now := r.count("broken", name); now > broken {
 			broken = now
 			for range messages - to.count("message", self) {
 				r.sendAll(t, []string{name}, []byte("again"))
 			}
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s has %d messages from %s, want %d", name, to.count("message", self), self, messages)
+		if got := to.count("message", self); got < messages {
+			return fmt.Errorf("%d have arrived", got)
 		}
-	}
+		return nil
+	})
 }
 
 func (r *recorder) awaitDetour(t testing.TB, to string) { t.Helper(); r.awaitPath(t, to, true) }
@@ -148,15 +149,7 @@ func (r *recorder) awaitDirect(t testing.TB, to string) { t.Helper(); r.awaitPat
 
 func (r *recorder) awaitPath(t testing.TB, to string, detour bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for r.b.Detour(to) != "" != detour {
-		if time.Now().After(deadline) {
-			t.Fatalf("broker %s uses a detour to %s: got %t, want %t", r.b.config.Name, to, !detour, detour)
-		}
-		<-ticker.C
-	}
+	r.await(t, fmt.Sprintf("the path to %s (detour: %t)", to, detour), func() bool { return r.b.Detour(to) != "" == detour })
 }
 
 func TestLateHellosOnABusyMachineCauseNoDetour(t *testing.T) {

@@ -1,7 +1,6 @@
 package backbone
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -98,23 +97,17 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	// A dead broker is detected through NATS's "no responders" reply.
 	killed := time.Now()
 	c.stop("b3")
-	b1.awaitCount(t, "down", "b3", 1)
-	took := b1.last("down", "b3").at.Sub(killed)
-	t.Logf("the peer was reported down after %v", took)
-	if took > 600*time.Millisecond {
-		t.Errorf("the peer was reported down after %v, want at most 600ms", took)
-	}
+	b1.wantDownWithin(t, "b3", killed, 600*time.Millisecond)
 	b1.awaitCount(t, "broken", "b3", 1)
 
 	// NATS itself dies and comes back.
 	s.kill()
-	b1.awaitCount(t, "down", "b2", 1)
+	b1.awaitDown(t, "b2")
 	b1.awaitCount(t, "broken", "b2", 1)
 	if err := b1.b.SendLink(Replication, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
 		t.Errorf("SendLink without NATS returned %v, want ErrDown", err)
 	}
 	s.start()
-	b1.awaitCount(t, "up", "b2", 2)
 	c.awaitMesh()
 	if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("again")); err != nil {
 		t.Fatal(err)
@@ -159,17 +152,15 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 	})
 	c.late("b3", "b4")
 	config := Config{Name: "b3", NATS: c.configs["b3"].NATS}
-	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no broker there") {
-		t.Errorf("Ask returned %v, want a timeout error that contains \"no broker there\"", err)
-	}
+	c.wantRetry(config, nil, "no broker there")
 	c.start("b1")
 	c.start("b2")
 	c.awaitMesh()
-	if answer, err := c.ask(config, nil, patience); err != nil || answered.Load() != 1 {
+	if answer, err := c.ask(config, nil); err != nil || answered.Load() != 1 {
 		t.Errorf("Ask = %q, %v, answered by %d brokers; want exactly one answer", answer, err, answered.Load())
 	}
 	config.NATS = "nats://broker:wrong@" + s.Addr().String()
-	if _, err := c.ask(config, nil, patience); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), s.Addr().String()) || strings.Contains(err.Error(), "wrong") {
+	if _, err := c.ask(config, nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), s.Addr().String()) || strings.Contains(err.Error(), "wrong") {
 		t.Errorf("with a wrong password: got %v, want ErrRefused with the address and without the password", err)
 	}
 
@@ -214,7 +205,5 @@ func TestAJoiningBrokerWaitsForAnExternalNATS(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 0, nil)
 	config := Config{Name: "new", NATS: "nats://" + freePorts(t, 1)[0]}
-	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("while NATS is down Ask returned %v, want retries until the deadline", err)
-	}
+	c.wantRetry(config, nil)
 }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
@@ -16,14 +18,9 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	c.startAll()
 	b1, b2 := c.live["b1"], c.live["b2"]
 	cut := time.Now()
-	w.between("b1", "b2", wireCut)
-	b1.awaitCount(t, "down", "b2", 1)
-	b2.awaitCount(t, "down", "b1", 1)
-	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
-	t.Logf("the peer was reported down after %v", took)
-	if took > 500*time.Millisecond {
-		t.Errorf("the peer was reported down after %v, want at most 500ms", took)
-	}
+	w.between("b1", "b2", proxy.Broken)
+	b1.wantDownWithin(t, "b2", cut, 500*time.Millisecond)
+	b2.wantDownWithin(t, "b1", cut, 500*time.Millisecond)
 	// b3 still receives from b1 and b2, but relays nothing between them.
 	if err := b1.b.SendLink(Gateway, []string{"b3"}, []byte("still here")); err != nil {
 		t.Fatal(err)
@@ -34,9 +31,9 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	}
 
 	healed := time.Now()
-	w.between("b1", "b2", wirePasses)
-	b1.awaitCount(t, "up", "b2", 2)
-	b2.awaitCount(t, "up", "b1", 2)
+	w.between("b1", "b2", proxy.Passes)
+	b1.awaitUp(t, "b2")
+	b2.awaitUp(t, "b1")
 	t.Logf("the peer was up again after %v", time.Since(healed))
 	c.awaitMesh()
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("again")); err != nil {
@@ -57,8 +54,8 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("lost")); err != nil {
 		t.Fatal(err)
 	}
-	b1.awaitCount(t, "down", "b2", 1)
-	b2.awaitCount(t, "down", "b1", 1)
+	b1.awaitDown(t, "b2")
+	b2.awaitDown(t, "b1")
 	if class, is := b1.b.DeadLink("b2"); !is || class != Replication {
 		t.Errorf("DeadLink = %v, %t; want replication, true", class, is)
 	}
@@ -66,8 +63,6 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 		t.Errorf("while the replication link is dead, SendLink on the gateway link returned %v, want ErrDown", err)
 	}
 	dead.Store(false)
-	b1.awaitCount(t, "up", "b2", 2)
-	b2.awaitCount(t, "up", "b1", 2)
 	c.awaitMesh()
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("again")); err != nil {
 		t.Fatal(err)
@@ -83,9 +78,8 @@ func TestARouteStaysCutAfterABrokerRestarts(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	w := c.wire()
 	c.startAll()
-	downs := c.live["b1"].count("down", "b2") // On a busy machine, a peer may have been down already.
-	w.between("b1", "b2", wireCut)
-	c.live["b1"].awaitCount(t, "down", "b2", downs+1)
+	w.between("b1", "b2", proxy.Broken)
+	c.live["b1"].awaitDown(t, "b2")
 	ups, upsBehindCut := c.live["b3"].count("up", "b2"), c.live["b1"].count("up", "b2")
 	c.stop("b2")
 	c.start("b2")
@@ -106,22 +100,16 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 	}
 	b2.awaitCount(t, "message", "b1", 1)
 	cut := time.Now()
-	w.between("b1", "b2", wireSwallows)
+	w.between("b1", "b2", proxy.Drops)
 	if err := b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("swallowed")); err != nil {
 		t.Fatal(err)
 	}
-	b1.awaitCount(t, "down", "b2", 1)
-	b2.awaitCount(t, "down", "b1", 1)
-	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
-	t.Logf("the peer was reported down after %v", took)
-	if took > 1600*time.Millisecond {
-		t.Errorf("the peer was reported down after %v, want at most 1.6s", took)
-	}
+	b1.wantDownWithin(t, "b2", cut, 1600*time.Millisecond)
+	b2.wantDownWithin(t, "b1", cut, 1600*time.Millisecond)
 	b1.awaitCount(t, "broken", "b2", 1)
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 
-	w.between("b1", "b2", wirePasses)
-	b1.awaitCount(t, "up", "b2", 2)
+	w.between("b1", "b2", proxy.Passes)
 	c.awaitMesh()
 	if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("again")); err != nil {
 		t.Fatal(err)
@@ -138,7 +126,7 @@ func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	w := c.wire()
 	c.startAll(func(r *recorder) { r.forget = true })
 	b1 := c.live["b1"]
-	w.between("b1", "b2", wireHeld)
+	w.between("b1", "b2", proxy.Silent)
 	payload := make([]byte, 256<<10)
 	sent := 0
 	for {
@@ -154,10 +142,9 @@ func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	if sent*len(payload) > 4<<20 {
 		t.Errorf("the link accepted %d bytes, want at most 4 MiB", sent*len(payload))
 	}
-	b1.awaitCount(t, "down", "b2", 1)
+	b1.awaitDown(t, "b2")
 	b1.awaitCount(t, "broken", "b2", 1)
-	w.between("b1", "b2", wirePasses)
-	b1.awaitCount(t, "up", "b2", 2)
+	w.between("b1", "b2", proxy.Passes)
 	c.awaitMesh()
 	if s := b1.b.conns[Replication].out.status(1); s.Waiting != 0 {
 		t.Errorf("the link's status is %+v, want no bytes waiting on the new link", s)
@@ -177,10 +164,11 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.live["b2"].awaitCount(t, "message", "b1", 2)
-	w.between("b1", "b2", wireCut)
+	w.between("b1", "b2", proxy.Broken)
 	b1.awaitCount(t, "broken", "b2", 2)
-	w.between("b1", "b2", wirePasses)
-	b1.awaitCount(t, "up", "b2", 2)
+	b1.awaitDown(t, "b2")
+	w.between("b1", "b2", proxy.Passes)
+	b1.awaitUp(t, "b2")
 	b1.awaitOpen(t, Replication, "b2")
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("two")); !errors.Is(err, ErrHeld) {
 		t.Errorf("SendLink on a held link returned %v, want ErrHeld", err)

@@ -15,7 +15,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // dns is the DNS server that resolves all host names for this process.
@@ -38,7 +41,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
-const patience = 60 * time.Second
+const patience = wait.Patience
 
 // A happening is the record of one call of a handler.
 type happening struct {
@@ -60,15 +63,14 @@ type recorder struct {
 	echo     chan struct{}     // if set, datagrams are echoed and replies are signaled here
 	frames   atomic.Int64      // number of data frames written; a frame for several peers counts once
 
-	mu      sync.Mutex
-	changed chan struct{}
-	events  []happening
-	up      map[string]uint64
-	bytes   int
+	mu     sync.Mutex
+	events []happening
+	up     map[string]uint64
+	bytes  int
 }
 
 func newRecorder() *recorder {
-	return &recorder{take: true, changed: make(chan struct{}), up: map[string]uint64{}}
+	return &recorder{take: true, up: map[string]uint64{}}
 }
 
 func (r *recorder) note(h happening) {
@@ -89,8 +91,6 @@ func (r *recorder) note(h happening) {
 	case "down":
 		delete(r.up, h.peer)
 	}
-	close(r.changed)
-	r.changed = make(chan struct{})
 }
 
 func (r *recorder) Datagram(c Class, from string, payload []byte) {
@@ -136,21 +136,7 @@ func (r *recorder) PeerDown(name string) { r.note(happening{what: "down", peer: 
 // await waits until the condition holds.
 func (r *recorder) await(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	for {
-		r.mu.Lock()
-		changed := r.changed
-		r.mu.Unlock()
-		if condition() {
-			return
-		}
-		select {
-		case <-changed:
-		case <-timeout.C:
-			t.Fatalf("%s: timed out after %v waiting for %s", r.b.config.Name, patience, what)
-		}
-	}
+	wait.For(t, what+" at "+r.b.config.Name, condition)
 }
 
 // count returns the number of events of a kind.
@@ -189,6 +175,32 @@ func (r *recorder) awaitUp(t testing.TB, peers ...string) {
 			}
 		}
 		return true
+	})
+}
+
+// awaitDown waits until a peer is down. A count of calls would not do: the peer may have been down before.
+func (r *recorder) awaitDown(t testing.TB, peer string) {
+	t.Helper()
+	r.await(t, "the peer "+peer+" to go down", func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		_, up := r.up[peer]
+		return !up
+	})
+}
+
+// wantDownWithin waits until a peer is down. With the flag -suite, which needs a quiet machine, it
+// also checks that this took at most the given time since the fault.
+func (r *recorder) wantDownWithin(t *testing.T, peer string, fault time.Time, limit time.Duration) {
+	t.Helper()
+	r.awaitDown(t, peer)
+	t.Run(r.b.config.Name+" notices in time", func(t *testing.T) {
+		systemtest.Suite(t)
+		took := r.last("down", peer).at.Sub(fault)
+		t.Logf("%s was reported down after %v", peer, took)
+		if took > limit {
+			t.Errorf("%s was reported down after %v, want at most %v", peer, took, limit)
+		}
 	})
 }
 
@@ -246,12 +258,14 @@ func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 		}
 		c.configs[name] = config
 	}
-	t.Cleanup(func() {
-		for name := range c.live {
-			c.stop(name)
-		}
-	})
+	t.Cleanup(c.stopAll)
 	return c
+}
+
+func (c *cluster) stopAll() {
+	for name := range c.live {
+		c.stop(name)
+	}
 }
 
 func (c *cluster) start(name string, prepare ...func(r *recorder)) *recorder {
@@ -311,15 +325,8 @@ func (c *cluster) awaitMesh() {
 // awaitOpen waits until a link accepts messages.
 func (r *recorder) awaitOpen(t testing.TB, class Class, to string) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for !r.b.Writable(class, to, 0) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: timed out waiting for the %s link to %s to open", r.b.config.Name, class, to)
-		}
-		<-ticker.C
-	}
+	what := fmt.Sprintf("the %s link from %s to %s to open", class, r.b.config.Name, to)
+	wait.For(t, what, func() bool { return r.b.Writable(class, to, 0) })
 }
 
 func (c *cluster) stop(name string) {
@@ -363,4 +370,27 @@ func (m *malformedFrames) Write(line []byte) (int, error) {
 
 func (m *malformedFrames) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(m, &slog.HandlerOptions{Level: slog.LevelDebug}))
+}
+
+// wires holds a proxy for each pair of brokers and each direction of dialing.
+type wires map[[2]string]*proxy.Proxy
+
+// wire puts proxies between all brokers. Call it before they start.
+func (c *cluster) wire() wires {
+	w := wires{}
+	for name, config := range c.configs {
+		for peer := range config.Peers {
+			if peer != name {
+				p := proxy.Start(c.t, c.configs[peer].Peers[peer])
+				w[[2]string{name, peer}], config.Peers[peer] = p, p.Address()
+			}
+		}
+	}
+	c.t.Cleanup(c.stopAll) // The brokers stop before the proxies do.
+	return w
+}
+
+func (w wires) between(a, b string, mode proxy.Mode) {
+	w[[2]string{a, b}].Set(mode, mode)
+	w[[2]string{b, a}].Set(mode, mode)
 }

@@ -7,7 +7,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -37,12 +36,10 @@ func TestLocalClientReconnects(t *testing.T) {
 	b1.awaitCount(t, "broken", "b2", 1)
 	// A link may reopen more than once, as each side notices the disconnect. Resend lost messages.
 	again := func(from, to *recorder) {
-		name, ticker := to.b.config.Name, time.NewTicker(20*time.Millisecond)
-		defer ticker.Stop()
-		for to.count("message", from.b.config.Name) == 0 || string(to.last("message", from.b.config.Name).payload) != "after" {
-			_ = from.b.SendLink(Replication, []string{name}, []byte("after"))
-			<-ticker.C
-		}
+		to.await(t, "a message after the disconnect", func() bool {
+			_ = from.b.SendLink(Replication, []string{to.b.config.Name}, []byte("after"))
+			return string(to.last("message", from.b.config.Name).payload) == "after"
+		})
 	}
 	again(b1, b2)
 	again(b2, b1)

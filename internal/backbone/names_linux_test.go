@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // newNamedCluster configures brokers b1…bn on 127.0.0.1…n, all with the same port. Their host names
@@ -105,20 +107,14 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 // awaitServer waits until the condition holds for every peer.
 func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string) bool) {
 	t.Helper()
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	for begun := time.Now(); ; <-ticker.C {
-		all := true
+	wait.For(t, r.b.config.Name+", until it "+what, func() bool {
 		for name := range r.b.config.Peers {
-			all = all && (name == r.b.config.Name || holds(name))
+			if name != r.b.config.Name && !holds(name) {
+				return false
+			}
 		}
-		if all {
-			return
-		}
-		if time.Since(begun) > patience {
-			t.Fatalf("timed out after %v waiting until %s %s", patience, r.b.config.Name, what)
-		}
-	}
+		return true
+	})
 }
 
 // The NATS server keeps dialing by itself after a refused login, so the backbone need not redial.

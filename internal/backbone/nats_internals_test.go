@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
@@ -197,11 +198,11 @@ func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 		t.Run(class.String(), func(t *testing.T) {
 			c := newCluster(t, 2, nil)
 			w := c.wire()
-			w.between("b1", "b2", wireHeld)
+			w.between("b1", "b2", proxy.Silent)
 			b1, b2 := c.start("b1"), c.start("b2")
 			leaveDeadRoute(t, b1.b, b2.b.embedded().ID(), class)
 			t.Parallel() // Call Parallel late, because no other test may run during leaveDeadRoute.
-			w.between("b1", "b2", wirePasses)
+			w.between("b1", "b2", proxy.Passes)
 			c.awaitMesh()
 			if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("again")); err != nil {
 				t.Fatal(err)
@@ -249,12 +250,12 @@ func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	w := c.wire()
 	c.startAll()
 	b1 := c.live["b1"]
-	w.between("b1", "b2", wireCut)
-	b1.awaitCount(t, "down", "b2", 1)
-	for _, mode := range []wire{wireCut, wirePasses} {
-		w[[2]string{"b1", "b2"}].set(mode)
+	w.between("b1", "b2", proxy.Broken)
+	b1.awaitDown(t, "b2")
+	for _, mode := range []proxy.Mode{proxy.Broken, proxy.Passes} {
+		w[[2]string{"b1", "b2"}].Set(mode, mode)
 		if is, _ := b1.b.isForgotten(t.Context(), 1, new(int)); is {
-			t.Errorf("b2 counts as forgotten with the proxy in mode %d, want the server to keep dialing it", mode)
+			t.Errorf("b2 counts as forgotten with the proxy in mode %s, want the server to keep dialing it", mode)
 		}
 	}
 }

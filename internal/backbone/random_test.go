@@ -1,12 +1,16 @@
 package backbone
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
@@ -99,7 +103,7 @@ func (x *chaos) send() {
 
 func (x *chaos) fault() {
 	a, b := x.pick("b1", "b2", "b3"), x.pick("b1", "b2", "b3")
-	switch mode := []wire{wireCut, wireCut, wireSwallows, wireHeld}[x.random.IntN(4)]; {
+	switch mode := []proxy.Mode{proxy.Broken, proxy.Broken, proxy.Drops, proxy.Silent}[x.random.IntN(4)]; {
 	case x.random.IntN(2) == 0:
 		x.heal()
 	case x.random.IntN(4) > 0 && a != b:
@@ -115,7 +119,7 @@ func (x *chaos) fault() {
 
 func (x *chaos) heal() {
 	for _, p := range x.wires {
-		p.set(wirePasses)
+		p.Heal()
 	}
 	for name := range x.cluster.configs {
 		if _, live := x.cluster.live[name]; !live {
@@ -127,34 +131,25 @@ func (x *chaos) heal() {
 func (x *chaos) finish() {
 	x.heal()
 	x.cluster.awaitMesh()
-	deadline := time.Now().Add(patience)
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for ; ; <-ticker.C {
-		missing := x.ledger.unexplained()
-		if missing == "" {
-			missing = x.cluster.owed()
+	wait.Until(x.t, "all messages and all credit", func() error {
+		if missing := x.ledger.unexplained(); missing != "" {
+			return errors.New(missing)
 		}
-		if missing == "" {
-			break
-		}
-		if time.Now().After(deadline) {
-			x.t.Fatalf("messages or credit are still outstanding: %s", missing)
-		}
-	}
+		return x.cluster.owed()
+	})
 	x.ledger.report(x.t)
 }
 
-// owed describes a link that has outstanding credit, or returns "".
-func (c *cluster) owed() string {
+// owed describes a link that has outstanding credit, or returns nil.
+func (c *cluster) owed() error {
 	for name, r := range c.live {
 		for _, n := range r.b.roster().others {
 			for _, conn := range r.b.conns {
 				if l := conn.out.status(n); l.Waiting != 0 || l.InTransit != 0 || l.Queued != 0 {
-					return fmt.Sprintf("%s to %s, %s: %+v", name, r.b.name(n), conn.class, l)
+					return fmt.Errorf("%s to %s, %s: %+v", name, r.b.name(n), conn.class, l)
 				}
 			}
 		}
 	}
-	return ""
+	return nil
 }

@@ -8,6 +8,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // late makes the named brokers latecomers: they are no longer founders, and can join later. They
@@ -199,13 +202,7 @@ func (c *cluster) eachPair(f func(name string, r *recorder, peer string)) {
 // awaitIdle waits until all sent messages have been consumed.
 func (c *cluster) awaitIdle() {
 	c.t.Helper()
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for begun := time.Now(); c.owed() != ""; <-ticker.C {
-		if time.Since(begun) > patience {
-			c.t.Fatalf("a link still has unconsumed messages: %s", c.owed())
-		}
-	}
+	wait.Until(c.t, "all messages to be consumed", c.owed)
 }
 
 func TestARemovedBrokerIsIgnored(t *testing.T) {
@@ -214,12 +211,12 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	w := c.wire()
 	c.startAll()
 	b1, b2, b3 := c.live["b1"], c.live["b2"], c.live["b3"]
-	w.between("b1", "b3", wireHeld)
+	w.between("b1", "b3", proxy.Silent)
 	for b1.b.SendLink(Transfer, []string{"b2", "b3"}, make([]byte, 100_000)) == nil {
 	}
 	b1.b.RemovePeer("b3")
 	b2.b.RemovePeer("b3")
-	w.between("b1", "b3", wirePasses)
+	w.between("b1", "b3", proxy.Passes)
 	if n := b1.count("down", "b3"); n != 1 {
 		t.Errorf("b1 was told %d times that b3 is down, want 1", n)
 	}
@@ -262,20 +259,13 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 // awaitNoDials waits until r's server no longer dials the named broker.
 func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	t.Helper()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for begun := time.Now(); ; <-ticker.C {
+	r.await(t, "the end of the dials to "+name, func() bool {
 		v, err := r.b.embedded().Varz(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !slices.Contains(v.Cluster.URLs, r.b.config.Peers[name]) {
-			return
-		}
-		if time.Since(begun) > patience {
-			t.Fatalf("%s still dials %s", r.b.config.Name, name)
-		}
-	}
+		return !slices.Contains(v.Cluster.URLs, r.b.config.Peers[name])
+	})
 }
 
 // b3 is removed and does not know it. b4 takes over b3's slot.
@@ -338,7 +328,7 @@ func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
 	b1, b2 := c.start("b1"), c.start("b2")
 	c.join("b3")
 	c.awaitMesh()
-	w.between("b1", "b2", wireCut)
+	w.between("b1", "b2", proxy.Broken)
 	b1.awaitDetour(t, "b2")
 	b2.awaitDetour(t, "b1")
 	b1.awaitOpen(t, Gateway, "b2")
@@ -350,7 +340,7 @@ func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
 	// Without b3 there is no relay.
 	b1.b.RemovePeer("b3")
 	b1.awaitDirect(t, "b2")
-	b1.awaitCount(t, "down", "b2", 1)
+	b1.awaitDown(t, "b2")
 }
 
 func TestInvalidSlotsAreRejected(t *testing.T) {
