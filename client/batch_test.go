@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // inBackground runs a consumer. stop ends it and waits for it; the end of the test does so too.
@@ -30,18 +31,6 @@ func inBackground(t *testing.T, run func(context.Context) error) (stop func()) {
 	}
 	t.Cleanup(stop)
 	return stop
-}
-
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for patient := deadline(t); !holds(); {
-		select {
-		case <-patient.Done():
-			t.Fatalf("timed out waiting for %s", what)
-		case <-time.After(2 * time.Millisecond):
-		}
-	}
 }
 
 func batchBodies(batch []*client.Delivery) string {
@@ -140,7 +129,7 @@ func TestTheLastBatchIsHandledAndAckedAtShutdown(t *testing.T) {
 					return ctx.Err()
 				})
 			}()
-			eventually(t, "four deliveries", func() bool { return c.Stats().Delivered == 4 })
+			wait.For(t, "four deliveries", func() bool { return c.Stats().Delivered == 4 })
 			want := client.ErrClosed
 			if how == "cancel" {
 				want = nil
@@ -215,9 +204,9 @@ func TestABatchHoldsNoMessageTwiceAfterAReconnect(t *testing.T) {
 			return nil
 		})
 	})
-	eventually(t, "two deliveries", func() bool { return c.Stats().Delivered == 2 })
-	between.cut()
-	eventually(t, "two redeliveries", func() bool { return c.Stats().Redelivered == 2 })
+	wait.For(t, "two deliveries", func() bool { return c.Stats().Delivered == 2 })
+	between.Cut()
+	wait.For(t, "two redeliveries", func() bool { return c.Stats().Redelivered == 2 })
 	publish(t, other, "q", "c")
 	if got := await(t, batches, "a batch"); got != "a b c" {
 		t.Errorf("the batch is %q, want a b c", got)

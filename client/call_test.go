@@ -10,6 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // echo answers each request in the queue "q" with its own body.
@@ -105,7 +107,7 @@ func TestAWaitingCallEndsAndItsLateReplyIsDropped(t *testing.T) {
 				want = context.Canceled
 				cancel()
 			case "cut":
-				between.cut()
+				between.Cut()
 			case "refusal":
 				_ = p.Publish(deadline(t), client.Message{Exchange: "gone"}) // The broker closes the channel.
 			case "close":
@@ -139,14 +141,14 @@ func TestAnUnconfirmedRequestIsNotRepeated(t *testing.T) {
 	echo(t, dial(t, url, quick()))
 	p := producer(t, c, client.ProducerConfig{})
 	wantEcho(t, p, "before")
-	between.mute(patience)
+	between.Set(proxy.Drops, proxy.Drops)
 	ended := make(chan error, 1)
 	go func() {
 		_, err := p.Call(t.Context(), client.Message{RoutingKey: "q"})
 		ended <- err
 	}()
-	eventually(t, "the second request", func() bool { return c.Stats().Published == 2 })
-	between.cut()
+	wait.For(t, "the second request", func() bool { return c.Stats().Published == 2 })
+	between.Cut()
 	if err := await(t, ended, "the call's end"); !errors.Is(err, client.ErrNoReply) || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the call ended with %v, want ErrNoReply when the connection breaks", err)
 	}
@@ -156,7 +158,7 @@ func TestAnUnconfirmedRequestIsNotRepeated(t *testing.T) {
 func TestTheProducersTimeoutBoundsACall(t *testing.T) {
 	parallel(t)
 	p := producer(t, setup(t), client.ProducerConfig{Timeout: 100 * time.Millisecond})
-	eventually(t, "a request that is sent in time", func() bool {
+	wait.For(t, "a request that is sent in time", func() bool {
 		_, err := p.Call(t.Context(), client.Message{RoutingKey: "q"})
 		if !errors.Is(err, client.ErrNoReply) && !errors.Is(err, client.ErrNotSent) {
 			t.Fatalf("a call without a responder ended with %v, want ErrNoReply", err)
@@ -174,7 +176,7 @@ func TestACallCrossesTheClusterAndSurvivesABroker(t *testing.T) {
 	p := producer(t, caller, client.ProducerConfig{})
 	wantEcho(t, p, "before")
 	cluster.Kill(cluster.Brokers[0])
-	eventually(t, "a reply after the failover", func() bool {
+	wait.For(t, "a reply after the failover", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := p.Call(ctx, client.Message{RoutingKey: "q"})

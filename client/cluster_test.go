@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // startCluster starts three brokers with extra command-line arguments.
@@ -42,15 +43,14 @@ func TestRetryAfterLostMajorityStoresMessageOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for patient := deadline(t); c.Stats().Republished == 0; {
+	wait.For(t, "the message to be republished", func() bool {
 		select {
 		case <-confirmation.Done():
 			t.Fatalf("the publish ended with %v although there is no majority, want it still pending", confirmation.Err())
-		case <-patient.Done():
-			t.Fatal("the message was not republished")
-		case <-time.After(10 * time.Millisecond):
+		default:
 		}
-	}
+		return c.Stats().Republished > 0
+	})
 	restarting, cancel := context.WithTimeout(t.Context(), settleTime)
 	defer cancel()
 	if err := cluster.Restart(restarting, cluster.Brokers[1]); err != nil {

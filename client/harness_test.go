@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // onRabbitMQ makes all tests share one local RabbitMQ. By default each test starts a MirrorMQ broker.
@@ -52,7 +54,7 @@ func startRabbitMQ() (stop func(), err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
-	broker, err := launch.Start(ctx, launch.RabbitMQ{}, launch.Config{Dir: dir})
+	broker, err := launch.Start(ctx, launch.RabbitMQ{Frugal: true}, launch.Config{Dir: dir})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
@@ -91,6 +93,15 @@ func start(t testing.TB) string {
 		}
 	})
 	return rabbit
+}
+
+// newProxy starts a proxy in front of the broker's URL, and returns the proxy's URL.
+func newProxy(t testing.TB, broker string) (p *proxy.Proxy, url string) {
+	t.Helper()
+	_, rest, _ := strings.Cut(broker, "@")
+	target := strings.TrimSuffix(rest, "/")
+	p = proxy.Start(t, target)
+	return p, strings.Replace(broker, target, p.Address(), 1)
 }
 
 // patience is the timeout for an expected event.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
 // Connections break while messages flow, and confirms and acks get lost. No caller sees an error,
@@ -41,7 +42,8 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 			}
 		}
 		if i%250 == 100 {
-			cutter.mute(2 * time.Millisecond)
+			cutter.Set(proxy.Drops, proxy.Drops)
+			time.AfterFunc(2*time.Millisecond, cutter.Cut)
 		}
 	}
 	if err := p.Flush(deadline(t)); err != nil {
@@ -95,7 +97,7 @@ func TestReconnectRepeatsDeclarations(t *testing.T) {
 		if body := await(t, got, "a message"); body != fmt.Sprint(i) {
 			t.Errorf("BROKEN PROMISE: received message %s, want %d", body, i)
 		}
-		cutter.cut()
+		cutter.Cut()
 		// Wait for the reconnect. A message sent earlier would be deleted along with the exclusive queue
 		// of the old connection.
 		for s := range states {

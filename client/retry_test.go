@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // onBothKinds runs a test with the broker's own delays, and with the waiting rooms for other brokers.
@@ -249,7 +250,7 @@ func TestAHeldMessageOccupiesNoWorkerAndIsRequeuedAtShutdown(t *testing.T) {
 	c := limited(t, `{"configure": ".*", "write": "^(q|amq.default)$", "read": ".*"}`)
 	publish(t, c, "q", "y")
 	stop := retrying(t, c, "q", func(context.Context, *client.Delivery) error { return errors.New("no") }, time.Hour)
-	eventually(t, "two held messages", func() bool { return c.Stats().Retried == 2 })
+	wait.For(t, "two held messages", func() bool { return c.Stats().Retried == 2 })
 	stop()
 	if left := bodies(take(t, c, "q")); left != "[x y]" {
 		t.Errorf("the queue holds %s, want [x y]", left)
@@ -275,7 +276,7 @@ func TestRetriesLoseNothingWhenConnectionsBreak(t *testing.T) {
 	inBackground(t, func(ctx context.Context) error {
 		return c.ConsumeBatches(ctx, "work", 5, time.Millisecond, config, func(context.Context, []*client.Delivery) error {
 			if calls++; calls%3 == 0 && calls <= 45 {
-				time.AfterFunc(time.Duration(calls-3)*30*time.Microsecond, between.cut)
+				time.AfterFunc(time.Duration(calls-3)*30*time.Microsecond, between.Cut)
 			}
 			return errors.New("no")
 		})
@@ -324,7 +325,7 @@ func TestPausesSurviveTheDeathOfABroker(t *testing.T) {
 	deadLettered(t, c)
 	retrying(t, c, "work", func(context.Context, *client.Delivery) error { return errors.New("no") }, 2*time.Second)
 	publish(t, c, "work", "a", "b", "c")
-	eventually(t, "three copies", func() bool { return c.Stats().Retried >= 3 })
+	wait.For(t, "three copies", func() bool { return c.Stats().Retried >= 3 })
 	if err := brokers.strike(patient, 0); err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
 
@@ -59,12 +60,10 @@ func TestARollingKillOfRabbitMQ(t *testing.T) {
 	if testing.Short() || !wanted {
 		t.Skip("runs with -rabbitmq or -rolling, because RabbitMQ takes long to start")
 	}
-	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
-		t.Skip(err)
-	}
+	program := peer.RabbitMQ(t)
 	starting, cancel := context.WithTimeout(t.Context(), settleTime)
 	defer cancel()
-	broker, err := launch.Start(starting, launch.RabbitMQ{}, launch.Config{Dir: t.TempDir()})
+	broker, err := launch.Start(starting, program, launch.Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
