@@ -57,7 +57,7 @@ func TestAClusterServesWithAllItsMembers(t *testing.T) {
 		t.Error(err)
 	}
 	for _, b := range c.Brokers {
-		if !b.ended() {
+		if b.State() == nil {
 			t.Errorf("%s still runs after Stop", b.Config.name)
 		}
 	}

@@ -9,13 +9,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
@@ -73,6 +71,9 @@ type Config struct {
 	Plugins []string
 	// Args are added to the broker's command line.
 	Args []string
+	// Enter, if set, returns a command that runs the broker, such as one that sets limits. It is called
+	// once for each broker, in order.
+	Enter func() []string
 	// name is the broker's name in its cluster. members lists all brokers including this one, and is
 	// empty for a standalone broker. secret is shared by all members.
 	name    string
@@ -93,11 +94,7 @@ type Broker struct {
 	Program Program
 	Config  Config
 
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has been reaped
-
-	mu      sync.Mutex
-	exitErr error // the result of cmd.Wait; set before the done channel is closed
+	*Process
 }
 
 // Start runs program and waits until it serves clients. If ctx ends or the process exits first, the
@@ -123,20 +120,16 @@ func start(program Program, c Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	output, err := os.OpenFile(c.outputFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return nil, err
+	if c.Enter != nil {
+		words := slices.Concat(c.Enter(), cmd.Args)
+		entering := exec.Command(words[0], words[1:]...)
+		cmd.Path, cmd.Args, cmd.Err = entering.Path, entering.Args, entering.Err
 	}
-	defer output.Close() // the process has its own descriptor
-	cmd.Stdout = output
-	cmd.Stderr = output
-	ownGroup(cmd)
-	if err := cmd.Start(); err != nil {
+	process, err := Run(cmd, c.outputFile())
+	if err != nil {
 		return nil, fmt.Errorf("launch: start %s: %w", program.Name(), err)
 	}
-	b := &Broker{Program: program, Config: c, cmd: cmd, done: make(chan struct{})}
-	go b.reap()
-	return b, nil
+	return &Broker{Program: program, Config: c, Process: process}, nil
 }
 
 // serve waits until the broker serves clients, and kills the broker if that fails.
@@ -185,14 +178,6 @@ func FreePort() (int, error) {
 	return strconv.Atoi(port)
 }
 
-func (b *Broker) reap() {
-	err := b.cmd.Wait()
-	b.mu.Lock()
-	b.exitErr = err
-	b.mu.Unlock()
-	close(b.done)
-}
-
 func (b *Broker) awaitReady(ctx context.Context) error {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
@@ -204,20 +189,11 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		select {
 		case <-poll.C:
 		case <-b.done:
-			return fmt.Errorf("the process exited: %w", b.exit())
+			return fmt.Errorf("the process exited: %v", b.State())
 		case <-ctx.Done():
 			return fmt.Errorf("%w (last answer: %w)", ctx.Err(), err)
 		}
 	}
-}
-
-func (b *Broker) exit() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.exitErr == nil {
-		return errors.New("exit status 0")
-	}
-	return b.exitErr
 }
 
 // URL returns the URL that clients connect to. For AMQP it names the default vhost and the user
@@ -229,65 +205,18 @@ func (c Config) amqpURL() string { return fmt.Sprintf("amqp://guest:guest@127.0.
 // HTTPURL returns the root of the broker's HTTP API, without a trailing slash.
 func (b *Broker) HTTPURL() string { return fmt.Sprintf("http://127.0.0.1:%d", b.Config.HTTPPort) }
 
-// PID returns the id of the started process. RabbitMQ's virtual machine is a child of that process.
-func (b *Broker) PID() int { return b.cmd.Process.Pid }
-
-// Done is closed when the process has ended.
-func (b *Broker) Done() <-chan struct{} { return b.done }
-
 // Stop sends SIGTERM and waits for the broker to exit. If ctx ends first, Stop kills the broker and
 // returns ctx's error. It returns nil if the broker has already exited.
 func (b *Broker) Stop(ctx context.Context) error {
 	defer b.Program.cleanup(b.Config)
-	if b.ended() {
-		return nil
+	if err := b.Process.Stop(ctx); err != nil {
+		return fmt.Errorf("launch: %s did not stop: %w", b.Program.Name(), err)
 	}
-	terminateGroup(b.cmd.Process)
-	select {
-	case <-b.done:
-		return nil
-	case <-ctx.Done():
-		killGroup(b.cmd.Process)
-		<-b.done
-		return fmt.Errorf("launch: %s did not stop: %w", b.Program.Name(), ctx.Err())
-	}
-}
-
-// ended reports whether the process has exited. After the exit its pid may be reused, so the caller
-// must not send a signal to that pid.
-func (b *Broker) ended() bool {
-	select {
-	case <-b.done:
-		return true
-	default:
-		return false
-	}
+	return nil
 }
 
 // Kill ends the broker at once (SIGKILL) and waits until it is gone.
 func (b *Broker) Kill() {
-	if !b.ended() {
-		killGroup(b.cmd.Process)
-		<-b.done
-	}
+	b.Process.Kill()
 	b.Program.cleanup(b.Config)
-}
-
-// Tail returns the last n bytes of the broker's output, for a failure message.
-func (b *Broker) Tail(n int64) string {
-	f, err := os.Open(b.Config.outputFile())
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.Size() > n {
-		if _, err := f.Seek(-n, io.SeekEnd); err != nil {
-			return ""
-		}
-	}
-	text, err := io.ReadAll(f)
-	if err != nil {
-		return ""
-	}
-	return string(text)
 }
