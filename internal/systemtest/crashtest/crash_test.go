@@ -1,14 +1,9 @@
 package crashtest
 
 import (
-	"bytes"
-	"context"
 	"flag"
-	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -17,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -26,8 +21,6 @@ var (
 	rounds = flag.Int("rounds", 4, "how many times the broker is killed")
 	seed   = flag.Uint64("seed", 0, "seed for the kill times and the damage; 0 picks a random seed")
 )
-
-const publishers = 3
 
 // TestNothingConfirmedIsLostAcrossKills checks the guarantees in the package comment.
 func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
@@ -39,112 +32,26 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 	}
 	t.Logf("seed %d, %d rounds", *seed, *rounds)
 	random := rand.New(rand.NewPCG(*seed, 1))
-	binary := systemtest.Binary(t)
 	data := t.TempDir()
-	l := newLedger()
-	next := make([]uint64, publishers)
-	for p := range next {
-		next[p] = 1
-	}
+	b := testcluster.StartSolo(t, data, testcluster.LoadConfig{
+		Queue: "crash", Arguments: map[string]any{"x-queue-type": "quorum"}, Window: 200, Seed: *seed,
+	})
 	for round := range *rounds {
-		b := startBroker(t, binary, data)
-		life := time.Duration(100+random.IntN(900)) * time.Millisecond
-		ctx, stop := context.WithCancel(context.Background())
-		var clients sync.WaitGroup
-		for p := range next {
-			sizes := rand.New(rand.NewPCG(*seed, uint64(round*publishers+p)))
-			clients.Go(func() {
-				next[p] = publish(ctx, b.url, l, uint32(p), next[p], func() int { return 12 + sizes.IntN(2000) })
-			})
+		var clients sync.WaitGroup // The clients fail when the broker is killed.
+		for p := range testcluster.SoloPublishers {
+			clients.Go(func() { _ = b.Publish(p, 0, 1000) })
 		}
-		clients.Go(func() { _ = consume(ctx, b.url, l, 0) })
-		select {
-		case <-time.After(life):
-		case <-b.exited:
-			t.Fatalf("round %d: the broker exited unexpectedly:\n%s", round, b.output.String())
-		}
-		b.kill(t)
-		stop()
+		clients.Go(func() { _ = b.Consume() })
+		wait.For(t, "a synced ack, without which the run proves nothing", func() bool { b.Check(nil); return b.Counts().Synced > 0 })
+		<-time.After(time.Duration(100+random.IntN(900)) * time.Millisecond)
+		b.Kill()
 		clients.Wait()
-		how := damage(t, random, filepath.Join(data))
-		if _, _, _, problems := l.report(); len(problems) > 0 {
-			t.Fatalf("round %d (%s):\n%s", round, how, strings.Join(problems, "\n"))
-		}
+		b.Check(nil)
+		t.Logf("round %d: the log's tail: %s", round, damage(t, random, data))
+		b.Start(data)
 	}
-	b := startBroker(t, binary, data)
-	defer b.kill(t)
-	if err := consume(context.Background(), b.url, l, 2*time.Second); err != nil {
-		t.Fatalf("draining: %v\n%s", err, b.output.String())
-	}
-	confirmed, delivered, settled, problems := l.report()
-	t.Logf("%d messages confirmed, %d delivered, %d with a synced ack", confirmed, delivered, settled)
-	if len(problems) > 0 {
-		t.Fatalf("broken guarantees:\n%s", strings.Join(problems, "\n"))
-	}
-	if lost := l.lost(); len(lost) > 0 {
-		t.Fatalf("%d confirmed messages are lost, among them %v", len(lost), lost[0])
-	}
-	if confirmed == 0 || settled == 0 {
-		t.Fatal("nothing was confirmed or settled, so this run proves nothing")
-	}
-}
-
-type broker struct {
-	command *exec.Cmd
-	output  *bytes.Buffer
-	url     string
-	exited  chan struct{}
-}
-
-// startBroker starts a broker and returns when the broker is ready.
-func startBroker(t *testing.T, binary, data string) *broker {
-	t.Helper()
-	addresses, err := freeport.Addresses(2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	amqp, web := addresses[0], addresses[1]
-	b := &broker{output: &bytes.Buffer{}, exited: make(chan struct{}), url: fmt.Sprintf("amqp://guest:guest@%s/", amqp)}
-	b.command = exec.Command(binary, "serve", "--name", "crash", "--data", data, "--amqp", amqp, "--http", web)
-	b.command.Stdout, b.command.Stderr = b.output, b.output
-	if err := b.command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = b.command.Wait()
-		close(b.exited)
-	}()
-	t.Cleanup(func() { b.kill(t) })
-	deadline := time.After(20 * time.Second)
-	for {
-		if response, err := http.Get("http://" + web + "/readyz"); err == nil {
-			response.Body.Close()
-			if response.StatusCode == http.StatusOK {
-				return b
-			}
-		}
-		select {
-		case <-b.exited:
-			t.Fatalf("the broker did not start:\n%s", b.output.String())
-		case <-deadline:
-			t.Fatalf("the broker is not ready after 20 s:\n%s", b.output.String())
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-}
-
-// kill stops the broker with SIGKILL and waits until it has exited.
-func (b *broker) kill(t *testing.T) {
-	t.Helper()
-	select {
-	case <-b.exited:
-		return
-	default:
-	}
-	if err := b.command.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	<-b.exited
+	counts := b.Judge()
+	t.Logf("%v; %d acks were known to be synced", counts, counts.Synced)
 }
 
 // damage simulates a power failure. After the log's last record it writes one of these, chosen at

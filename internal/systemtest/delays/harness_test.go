@@ -4,9 +4,7 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"regexp"
 	"runtime/debug"
 	"slices"
@@ -99,10 +97,9 @@ func (b *broker) channelAndSocket(queue string) (ch *amqp091.Channel, socket net
 
 // liveHeap returns the bytes on the broker's heap after a garbage collection.
 func (b *broker) liveHeap() float64 {
-	response := must(http.Get("http://" + b.profiler + "/debug/pprof/heap?gc=1&debug=1"))
-	defer response.Body.Close()
-	match := regexp.MustCompile(`# HeapAlloc = (\d+)`).FindSubmatch(must(io.ReadAll(response.Body)))
-	return must(strconv.ParseFloat(string(match[1]), 64))
+	var profile string
+	check(systemtest.API{URL: "http://" + b.profiler}.Get(b.t.Context(), "/debug/pprof/heap?gc=1&debug=1", &profile))
+	return must(strconv.ParseFloat(regexp.MustCompile(`# HeapAlloc = (\d+)`).FindStringSubmatch(profile)[1], 64))
 }
 
 // restart returns the time from a new start until the broker has answered a request about the queue.

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/pods"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // enterPod is a script that runs a program as a pod would: unprivileged, with the cluster's DNS,
@@ -85,10 +86,8 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 	names := func(i int) string { return all[i].Name + "." + all[i].Service + "." + namespace + ".svc.cluster.local" }
 	config.Launched = func(ctx context.Context, c *testcluster.Cluster) error {
 		for _, broker := range c.Brokers {
-			for !strings.Contains(broker.Tail(1<<20), "can't be resolved yet") {
-				if err := base.Sleep(ctx, 10*time.Millisecond); err != nil {
-					return fmt.Errorf("%s does not log that its peers' names don't resolve: %w", broker.Name, err)
-				}
+			if err := wait.Poll(ctx, wait.True(func() bool { return strings.Contains(broker.Tail(1<<20), "can't be resolved yet") })); err != nil {
+				return fmt.Errorf("%s does not log that its peers' names don't resolve: %w", broker.Name, err)
 			}
 		}
 		for i := range c.Brokers {

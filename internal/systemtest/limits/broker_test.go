@@ -4,124 +4,77 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // broker is a broker process with limited memory.
 type broker struct {
+	*launch.Broker
 	amqp, http string
 	cage       *cage
-	command    *exec.Cmd
-	output     string // the path of the file that receives the broker's output
-	ended      chan struct{}
 	crowded    bool // true while all cases of TestCases run at once
 }
 
 // start starts a broker and waits until it is ready. The test fails if the broker exits early.
 func start(t *testing.T, binary string, bytes int64, args ...string) *broker {
 	t.Helper()
-	return startWith(t, binary, bytes, 0, args...)
+	return startCluster(t, binary, 1, bytes, 0, args...)[0]
 }
 
-// startWith is like start, with a limit on open files.
-func startWith(t *testing.T, binary string, bytes int64, files int, args ...string) *broker {
+// startCluster is like start for n brokers, each with limits of its own on memory and open files.
+func startCluster(t *testing.T, binary string, n int, bytes int64, files int, args ...string) (brokers []*broker) {
 	t.Helper()
-	b := launch(t, binary, bytes, files, "limits", args...)
-	b.awaitReady(t)
-	return b
-}
-
-// launch starts a broker without waiting for it. The test fails if the broker exits early.
-func launch(t *testing.T, binary string, bytes int64, files int, name string, args ...string) *broker {
-	t.Helper()
-	addresses, err := freeport.Addresses(2)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+	defer cancel()
+	cluster, err := launch.StartCluster(ctx, launch.MirrorMQ{Binary: binary}, launch.Config{
+		Dir: t.TempDir(), Args: append([]string{"--disk-free-limit", "1MiB", "--log-level", "warn"}, args...),
+		Enter: func() []string {
+			b := &broker{cage: newCage(t, bytes)}
+			brokers = append(brokers, b)
+			return b.cage.enter(files)
+		},
+	}, n)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	b := &broker{amqp: addresses[0], http: addresses[1], cage: newCage(t, bytes), output: filepath.Join(dir, "output"), ended: make(chan struct{})}
-	output, err := os.Create(b.output)
-	if err != nil {
-		t.Fatal(err)
+	for i, b := range brokers {
+		b.Broker = cluster.Brokers[i]
+		b.amqp, b.http = fmt.Sprint("127.0.0.1:", b.Config.AMQPPort), fmt.Sprint("127.0.0.1:", b.Config.HTTPPort)
+		watched := make(chan error, 1)
+		go func() { watched <- b.cage.watch(b.Process) }()
+		t.Cleanup(func() {
+			if err := errors.Join(b.stop(t), <-watched); err != nil {
+				t.Errorf("%v\n%s", err, b.Tail(4096))
+			}
+		})
 	}
-	defer output.Close() // The process has a descriptor of its own.
-	b.command = b.cage.command(files, binary, append([]string{
-		"serve", "--name", name, "--data", filepath.Join(dir, "data"), "--amqp", b.amqp, "--http", b.http,
-		"--disk-free-limit", "1MiB", "--log-level", "warn",
-	}, args...)...)
-	b.command.Stdout, b.command.Stderr = output, output
-	if err := b.command.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = b.command.Wait() // ProcessState has the exit status.
-		close(b.ended)
-	}()
-	go func() {
-		if err := b.cage.watch(b.command.Process, b.ended); err != nil {
-			t.Error(err) // Calling t.Error here is safe: the test does not end before the broker does.
-		}
-	}()
-	t.Cleanup(func() { b.stop(t) })
-	return b
+	return brokers
 }
 
-func (b *broker) awaitReady(t *testing.T) {
-	t.Helper()
-	for b.get(t.Context(), "/readyz") != nil {
-		if b.hasEnded() || t.Context().Err() != nil {
-			t.Fatalf("the broker did not start:\n%s", b.tail())
-		}
-		wait(t, 20*time.Millisecond)
-	}
-}
+func (b *broker) hasEnded() bool { return b.State() != nil }
 
-func (b *broker) hasEnded() bool { return base.IsClosed(b.ended) }
-
-// stop stops the broker, and fails the test if the broker has already exited.
-func (b *broker) stop(t *testing.T) {
+// stop stops the broker. It returns an error if the broker has already exited.
+func (b *broker) stop(t *testing.T) error {
+	t.Logf("the broker used at most %d MiB", b.cage.used(b.PID()))
 	if b.hasEnded() {
-		t.Errorf("the broker exited unexpectedly: %v, %d MiB used\n%s", b.command.ProcessState, b.cage.used(b.command.Process.Pid), b.tail())
-		return
+		return fmt.Errorf("the broker exited unexpectedly: %v", b.State())
 	}
-	t.Logf("the broker used at most %d MiB", b.cage.used(b.command.Process.Pid))
-	_ = b.command.Process.Signal(syscall.SIGTERM) // The process may have just exited.
-	patience := time.NewTimer(30 * time.Second)
-	defer patience.Stop()
-	select {
-	case <-b.ended:
-	case <-patience.C:
-		_ = b.command.Process.Kill()
-		<-b.ended
-		t.Errorf("the broker did not stop:\n%s", b.tail())
-	}
-}
-
-// tail returns the end of the broker's output.
-func (b *broker) tail() string {
-	text, _ := os.ReadFile(b.output) // Partial output is good enough for a failure message.
-	return string(text[max(0, len(text)-4096):])
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	return b.Stop(ctx)
 }
 
 // lines counts how often a text occurs in the broker's output.
-func (b *broker) lines(with string) int {
-	text, _ := os.ReadFile(b.output)
-	return strings.Count(string(text), with)
-}
+func (b *broker) lines(with string) int { return strings.Count(b.Tail(1<<30), with) }
 
 func (b *broker) url(user, password string) string {
 	return fmt.Sprintf("amqp://%s:%s@%s/", user, password, b.amqp)
@@ -145,33 +98,8 @@ func (b *broker) channel() (*amqp.Connection, *amqp.Channel, error) {
 	return connection, channel, nil
 }
 
-// ask makes a request as an administrator, and returns the status and up to 64 KiB of the body.
-func (b *broker) ask(ctx context.Context, method, path, body string) (status int, text string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+b.http+path, strings.NewReader(body))
-	if err != nil {
-		return 0, "", err
-	}
-	request.Close = true
-	request.SetBasicAuth("guest", "guest")
-	answer, err := http.DefaultClient.Do(request)
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return 0, "", failed.Err // Leave out the path, which may be very long.
-	}
-	defer answer.Body.Close()
-	read, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
-	return answer.StatusCode, string(read), err
-}
+// api returns a client of the broker's HTTP API.
+func (b *broker) api() systemtest.API { return systemtest.API{URL: b.HTTPURL()} }
 
-// get sends a GET and returns an error unless the status is 200.
-func (b *broker) get(ctx context.Context, path string) error {
-	status, text, err := b.ask(ctx, http.MethodGet, path, "")
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s: %d %s, want 200", path, status, text)
-	}
-	return err
-}
-
-// wait sleeps for d, or until the test ends.
-func wait(t *testing.T, d time.Duration) { _ = base.Sleep(t.Context(), d) }
+// pause sleeps for d, or until the test ends.
+func pause(t *testing.T, d time.Duration) { _ = base.Sleep(t.Context(), d) }

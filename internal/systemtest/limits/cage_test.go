@@ -1,16 +1,15 @@
 package limits
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -44,9 +43,9 @@ func newCage(t *testing.T, bytes int64) *cage {
 	return &cage{bytes: bytes}
 }
 
-// command returns a command that starts inside the cage. The parameter files is the command's limit
-// on open files. If that parameter is 0, the command inherits this process's limit.
-func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
+// enter returns a command that runs a program inside the cage. The parameter files is the program's limit
+// on open files. If that parameter is 0, the program inherits this process's limit.
+func (c *cage) enter(files int) []string {
 	enter := `exec "$@"`
 	if files > 0 {
 		enter = fmt.Sprintf("ulimit -n %d && %s", files, enter)
@@ -54,7 +53,7 @@ func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	if c.dir != "" {
 		enter = `echo $$ > "$0/cgroup.procs" && ` + enter
 	}
-	return exec.Command("sh", append([]string{"-c", enter, c.dir, program}, args...)...)
+	return []string{"sh", "-c", enter, c.dir}
 }
 
 // used returns the peak memory use in MiB.
@@ -69,23 +68,15 @@ func (c *cage) used(pid int) int64 {
 }
 
 // watch kills a process that exceeds its memory limit, unless a control group enforces that limit.
-func (c *cage) watch(process *os.Process, ended <-chan struct{}) error {
-	if c.dir != "" {
-		<-ended
-		return nil
-	}
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
-	for {
-		select {
-		case <-ended:
-			return nil
-		case <-look.C:
-			if n := resident(process.Pid, "VmRSS:"); n > c.bytes {
-				return errors.Join(fmt.Errorf("%d MiB resident, want at most %d", n>>20, c.bytes>>20), process.Kill())
-			}
+func (c *cage) watch(process *launch.Process) error {
+	for c.dir == "" && process.State() == nil {
+		if n := resident(process.PID(), "VmRSS:"); n > c.bytes {
+			process.Kill()
+			return fmt.Errorf("%d MiB resident, want at most %d", n>>20, c.bytes>>20)
 		}
+		<-time.After(50 * time.Millisecond)
 	}
+	return nil
 }
 
 // resident returns a value from a process's status file in bytes, or 0 if the value is missing.

@@ -87,13 +87,13 @@ func TestCases(t *testing.T) {
 	}
 	defer s.end()
 	check := func(t *testing.T, began time.Time) {
-		wait(t, time.Second) // Also watch the bystander after the abuse has ended.
+		pause(t, time.Second) // Also watch the bystander after the abuse has ended.
 		passed, longest, err := s.since()
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
 			t.Errorf("has the broker exited: %v; the bystander transferred %d messages, with a longest gap of %v and the error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
 		t.Logf("the case took %v; the bystander transferred %d messages, with a gap of at most %v; the broker uses %d MiB",
-			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
+			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.PID(), "VmRSS:")>>20)
 	}
 	for _, c := range cases {
 		if testing.Short() {
@@ -174,7 +174,7 @@ func unreadMetrics(ctx context.Context, b *broker) error {
 		}
 	}
 	began := time.Now()
-	if err := b.get(ctx, "/healthz"); err != nil {
+	if err := b.api().Get(ctx, "/healthz", nil); err != nil {
 		return err
 	}
 	if took := time.Since(began); took > 5*time.Second {
@@ -191,13 +191,13 @@ func isCut(err error) bool {
 
 func longExpressions(ctx context.Context, b *broker) error {
 	refused := func(method, path, body string) error {
-		if status, text, err := b.ask(ctx, method, path, body); err != nil || status != http.StatusBadRequest {
+		if status, text, err := b.api().Send(ctx, method, path, body); err != nil || status != http.StatusBadRequest {
 			return fmt.Errorf("%s %.40s: %d %.200s, %v, want 400", method, path, status, text, err)
 		}
 		return nil
 	}
 	long := url.QueryEscape(strings.Repeat("a{1000}", 3000))
-	if status, _, err := b.ask(ctx, http.MethodPut, "/api/users/limited", `{"password":"limited","tags":""}`); err != nil || status >= 300 {
+	if status, _, err := b.api().Send(ctx, http.MethodPut, "/api/users/limited", `{"password":"limited","tags":""}`); err != nil || status >= 300 {
 		return fmt.Errorf("creating the user \"limited\": status %d, %w", status, err)
 	}
 	permission := fmt.Sprintf(`{"configure":"","write":"","read":%q}`, strings.Repeat("a{1000}", 580))
@@ -243,7 +243,7 @@ func largeArguments(_ context.Context, b *broker) error {
 // then deletes their vhost.
 func fullTopology(ctx context.Context, b *broker) (err error) {
 	vhost := func(method string) error {
-		status, text, err := b.ask(ctx, method, "/api/vhosts/full", "")
+		status, text, err := b.api().Send(ctx, method, "/api/vhosts/full", "")
 		if err == nil && status >= 300 {
 			err = fmt.Errorf("%s vhost: %d %s", method, status, text)
 		}

@@ -15,6 +15,7 @@ import (
 	wire "github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // unreadExchange is a fanout exchange that is bound to the queues "metered<N>", from N = firstUnread
@@ -169,7 +170,7 @@ func blockedDeaths(ctx context.Context, b *broker) (err error) {
 		}
 	}
 	if err := await(ctx, func() (bool, error) {
-		_, states, err := b.ask(ctx, http.MethodGet, "/api/connections?columns=state", "")
+		_, states, err := b.api().Send(ctx, http.MethodGet, "/api/connections?columns=state", "")
 		return strings.Count(states, `"blocked"`) >= clients, err
 	}); err != nil {
 		return fmt.Errorf("not all connections are blocked: %w", err)
@@ -254,14 +255,9 @@ func hasReady(channel *amqp.Channel, queue string, n int) (bool, error) {
 }
 
 // await polls until the given function returns true, for at most maxGap.
-func await(ctx context.Context, ask func() (bool, error)) error {
-	for began := time.Now(); time.Since(began) < maxGap; {
-		if ok, err := ask(); ok || err != nil {
-			return err
-		}
-		if err := base.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
-	}
-	return errors.New("timed out")
+func await(ctx context.Context, ask func() (bool, error)) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, maxGap)
+	defer cancel()
+	late := wait.Poll(ctx, wait.True(func() (ok bool) { ok, err = ask(); return ok || err != nil }))
+	return errors.Join(late, err)
 }

@@ -2,13 +2,11 @@ package limits
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -16,7 +14,7 @@ import (
 // -short), while other clients publish and consume.
 func TestLargeTransactions(t *testing.T) {
 	systemtest.Suite(t)
-	brokers := startCluster(t, systemtest.Binary(t), 3)
+	brokers := startCluster(t, systemtest.Binary(t), 3, 1<<30, 0, "--memory-high-watermark", "410MiB")
 	var bystanders []*bystander
 	for i, b := range brokers {
 		s, err := standBy(t.Context(), b, fmt.Sprint("bystander", i))
@@ -70,26 +68,4 @@ func TestLargeTransactions(t *testing.T) {
 		}
 		t.Logf("%d messages passed at broker %d, with a gap of at most %v", passed, i+1, longest.Round(time.Millisecond))
 	}
-}
-
-// startCluster starts n brokers with 1 GiB of memory each.
-func startCluster(t *testing.T, binary string, n int) []*broker {
-	t.Helper()
-	addresses, err := freeport.Addresses(n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var members []string
-	for i, address := range addresses {
-		members = append(members, fmt.Sprintf("b%d=%s", i+1, address))
-	}
-	brokers := make([]*broker, n)
-	for i := range brokers {
-		brokers[i] = launch(t, binary, 1<<30, 0, fmt.Sprint("b", i+1), "--memory-high-watermark", "410MiB",
-			"--backbone", addresses[i], "--cluster", strings.Join(members, ","))
-	}
-	for _, b := range brokers {
-		b.awaitReady(t)
-	}
-	return brokers
 }

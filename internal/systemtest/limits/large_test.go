@@ -56,7 +56,7 @@ func TestLarge(t *testing.T) {
 				t.Errorf("the bystander (an unrelated client) passed %d messages, with a longest gap of %v and error %v; want steady progress", passed, longest, err)
 			}
 			t.Logf("set up in %v; the bystander passed %d messages, with a gap of at most %v; the broker uses %d MiB",
-				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
+				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.PID(), "VmRSS:")>>20)
 			began = time.Now()
 			_ = inParallel(len(closing.list), func(i int) error { return closing.list[i].Close() })
 			passed, longest, failed = s.since()

@@ -2,6 +2,7 @@ package limits
 
 import (
 	"context"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +22,8 @@ func TestMessagesBeyondMemory(t *testing.T) {
 	if b.cage.dir == "" {
 		t.Skip("skipped: without a control group the broker doesn't know its limit")
 	}
-	said, err := b.cage.command(0, binary, "serve", "--check", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--max-message-size", "128MiB").CombinedOutput()
+	check := append(b.cage.enter(0), binary, "serve", "--check", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--max-message-size", "128MiB")
+	said, err := exec.Command(check[0], check[1:]...).CombinedOutput()
 	if want := "up to 32.0 MiB only: --max-message-size 128 MiB needs 2.0 GiB of memory"; err != nil || !strings.Contains(string(said), want) {
 		t.Errorf("serve --check printed %s (error: %v), want %q", said, err, want)
 	}

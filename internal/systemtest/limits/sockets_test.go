@@ -14,7 +14,7 @@ import (
 // to connect.
 func TestSilentSockets(t *testing.T) {
 	systemtest.Suite(t)
-	b := startWith(t, systemtest.Binary(t), 1<<30, 120)
+	b := startCluster(t, systemtest.Binary(t), 1, 1<<30, 120)[0]
 	connection, channel, err := b.channel()
 	if err != nil {
 		t.Fatal(err)
@@ -46,10 +46,10 @@ func TestSilentSockets(t *testing.T) {
 			t.Fatalf("a publish was not confirmed: %v", err)
 		}
 	}
-	if err := b.get(t.Context(), "/healthz"); err != nil {
+	if err := b.api().Get(t.Context(), "/healthz", nil); err != nil {
 		t.Error(err)
 	}
-	wait(t, time.Second) // The broker waits this long for a silent socket to send something.
+	pause(t, time.Second) // The broker waits this long for a silent socket to send something.
 	late, err := b.dial()
 	if err != nil {
 		t.Fatalf("another client can't log in: %v", err)

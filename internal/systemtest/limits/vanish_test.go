@@ -71,7 +71,7 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 		defer s.end()
 		bystanders = append(bystanders, s)
 	}
-	wait(t, 2*time.Second) // Let the broker write the last deliveries.
+	pause(t, 2*time.Second) // Let the broker write the last deliveries.
 	for _, s := range bystanders {
 		_, _, _ = s.since() // Reset the statistics. Any error is returned again by the next call.
 	}
@@ -83,10 +83,10 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 		if b.hasEnded() || time.Since(began) > 5*time.Minute {
 			t.Fatalf("after %v the broker is down or still lists the connections, want them closed", time.Since(began))
 		}
-		wait(t, 250*time.Millisecond)
+		pause(t, 250*time.Millisecond)
 	}
 	took := time.Since(began)
-	wait(t, time.Second) // Some cleanup continues after the connections are gone.
+	pause(t, time.Second) // Some cleanup continues after the connections are gone.
 	var gap time.Duration
 	for _, s := range bystanders {
 		_, longest, err := s.since()
@@ -149,13 +149,13 @@ func (b *broker) hasConnections(t *testing.T, n int) bool {
 	var overview struct {
 		Totals struct{ Connections int } `json:"object_totals"`
 	}
-	status, text, err := b.ask(t.Context(), http.MethodGet, "/api/overview", "")
+	status, text, err := b.api().Send(t.Context(), http.MethodGet, "/api/overview", "")
 	return err == nil && status == http.StatusOK && json.Unmarshal([]byte(text), &overview) == nil && overview.Totals.Connections <= n
 }
 
 // cpuTime returns the broker's user and system time, or 0 if they are unavailable.
 func (b *broker) cpuTime() (used time.Duration) {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.command.Process.Pid))
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.PID()))
 	if fields := strings.Fields(string(text)); len(fields) > 15 {
 		for _, field := range fields[13:15] {
 			ticks, _ := strconv.Atoi(field)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -20,9 +22,14 @@ var (
 	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 picks a random seed")
 )
 
-// publishers is the number of concurrent publishers. There are several, so that one fsync covers
-// publishes from more than one client.
-const publishers = 3
+// start starts a broker on a device.
+func start(t *testing.T, d *device) *testcluster.Solo {
+	t.Helper()
+	return testcluster.StartSolo(t, data(d.dir), testcluster.LoadConfig{Queue: "storage", Window: 20, Seed: *seed}, "--disk-free-limit", "1")
+}
+
+// data returns the data directory below a mount point.
+func data(dir string) string { return filepath.Join(dir, "data") }
 
 func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 	if *rounds == 0 {
@@ -32,14 +39,13 @@ func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 		*seed = rand.Uint64()
 	}
 	t.Logf("seed %d", *seed)
-	binary := systemtest.Binary(t)
 	for name, ballast := range map[string]func(*device) string{
 		"on the device":      func(d *device) string { return filepath.Join(d.room, "ballast") },
 		"in the file system": func(d *device) string { return filepath.Join(d.dir, "ballast") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, binary, ballast)
+			play(t, ballast)
 		})
 	}
 }
@@ -50,124 +56,81 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("skipped: make storage runs it")
 	}
-	binary := systemtest.Binary(t)
 	for name, killed := range map[string]bool{"without a restart": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d, l := newDevice(t), &ledger{}
-			l.mu.confirmed = map[string]bool{}
-			b := mustStart(t, binary, d.dir)
-			if err := l.publish(b.url, 400, 80000); err != nil {
-				t.Fatal(err)
-			}
-			kept := filepath.Join(d.dir, "data", "log", "wal", "spare-release")
-			await(t, func() bool { _, err := os.Stat(kept); return err == nil })
+			d := newDevice(t)
+			b := start(t, d)
+			b.Check(b.Publish(0, 400, 38000))
+			kept := filepath.Join(data(d.dir), "log", "wal", "spare-release")
+			wait.Until(t, "the log's reserve of disk space", func() error { _, err := os.Stat(kept); return err })
 			// Pause the broker. Otherwise it would free its reserved disk space while the test fills the disk,
-			// and the file that fills the disk would take that space too.
-			if err := errors.Join(b.pause(), fill(filepath.Join(d.dir, "ballast"), 0), b.resume()); err != nil {
-				t.Fatal(err)
-			}
-			await(t, func() bool { _, err := os.Stat(kept); return err != nil })
+			// and the file that fills the disk would take that space too. Keep the pause short: after a long one
+			// the broker writes an election to its log, perhaps before it has freed the space.
+			b.Check(fill(filepath.Join(d.dir, "most"), 4<<20))
+			b.Check(errors.Join(b.Suspend(true), fill(filepath.Join(d.dir, "ballast"), 0), b.Suspend(false)))
+			wait.For(t, "the log to free its reserve", func() bool { _, err := os.Stat(kept); return err != nil })
 			if killed {
-				if err := fill(filepath.Join(d.dir, "more"), 0); err != nil {
-					t.Fatal(err)
-				}
-				b.kill()
-				b = mustStart(t, binary, d.dir)
+				b.Check(fill(filepath.Join(d.dir, "more"), 0))
+				b.Kill()
+				b.Start(data(d.dir))
 			}
-			if n, err := l.missing(b.url); err != nil || n > 0 {
-				b.kill()
-				t.Fatalf("of %d confirmed messages, %d were not delivered: %v\n%s", l.count(), n, err, b.output)
-			}
+			b.Judge()
 		})
-	}
-}
-
-// await waits until a condition holds.
-func await(t *testing.T, so func() bool) {
-	t.Helper()
-	deadline := time.After(patience)
-	for !so() {
-		select {
-		case <-deadline:
-			t.Fatalf("the condition is still false after %v", patience)
-		case <-time.After(5 * time.Millisecond):
-		}
 	}
 }
 
 // play runs rounds in which a file takes all the free space. The function ballast returns that file's
 // path.
-func play(t *testing.T, binary string, ballast func(*device) string) {
+func play(t *testing.T, ballast func(*device) string) {
 	random := rand.New(rand.NewPCG(*seed, 1))
-	d, l := newDevice(t), &ledger{}
-	l.mu.confirmed = map[string]bool{}
-	b := mustStart(t, binary, d.dir)
+	d := newDevice(t)
+	b := start(t, d)
 	for round := range *rounds {
-		if err := l.publish(b.url, 200, 2000); err != nil {
-			t.Fatal(err)
-		}
-		if err := d.settle(); err != nil {
-			t.Fatal(err)
-		}
-		if err := fill(ballast(d), random.Int64N(3<<20)); err != nil {
-			t.Fatal(err)
-		}
-		flood(t, b, l)
-		before := l.count()
+		b.Check(b.Publish(0, 200, 1000))
+		b.Check(d.settle())
+		exited := b.MayExit()
+		b.Check(fill(ballast(d), random.Int64N(3<<20)))
+		flood(t, b, exited)
 		if random.IntN(2) == 0 { // A supervisor would restart the broker at once.
-			if again, ready := start(t, binary, d.dir); ready {
-				again.kill()
-			}
+			b.TryStart(data(d.dir))
 		}
-		if err := os.Remove(ballast(d)); err != nil {
-			t.Fatal(err)
-		}
-		b = mustStart(t, binary, d.dir)
-		if err := l.publish(b.url, 50, 1000); err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("round %d: %d messages were confirmed before the restart, and %d after it", round, before, l.count()-before)
-		if err := b.pause(); err != nil {
-			t.Fatal(err)
-		}
-		compare(t, d, binary, b, l)
-		b = mustStart(t, binary, d.dir)
+		b.Check(os.Remove(ballast(d)))
+		b.Start(data(d.dir))
+		b.Check(b.Publish(0, 50, 500))
+		t.Logf("round %d: %d messages are confirmed", round, b.Counts().Confirmed)
+		compare(t, d, b)
+		b.Start(data(d.dir))
 	}
 }
 
 // flood publishes until the broker exits for lack of space.
-func flood(t *testing.T, b *broker, l *ledger) {
+func flood(t *testing.T, b *testcluster.Solo, exited <-chan struct{}) {
 	t.Helper()
 	var clients sync.WaitGroup
-	for range publishers {
-		clients.Go(func() { _ = l.publish(b.url, 1<<20, 16000) }) // Fails when the broker exits.
+	for p := range testcluster.SoloPublishers {
+		clients.Go(func() { _ = b.Publish(p, 0, 8000) }) // Fails when the broker exits.
 	}
 	select {
-	case <-b.exited:
-	case <-time.After(patience):
-		b.kill()
-		t.Errorf("the broker keeps running on a full disk, want it to exit:\n%s", b.output)
+	case <-exited:
+	case <-time.After(wait.Patience):
+		b.Kill()
+		t.Error("the broker keeps running on a full disk, want it to exit")
 	}
 	clients.Wait()
-	if said := b.output.String(); !strings.Contains(said, "no space left on device") && !strings.Contains(said, "input/output error") {
+	if said := b.Said(); !strings.Contains(said, "no space left on device") && !strings.Contains(said, "input/output error") {
 		t.Errorf("the broker did not log why it exited:\n%s", said)
 	}
 }
 
-// compare kills a paused broker. It checks that the device has every record that the log counts as
-// durable, and every confirmed message.
-func compare(t *testing.T, d *device, binary string, b *broker, l *ledger) {
+// compare copies the device and kills the broker. It checks that the copy has every record that the log
+// counts as durable, and every confirmed message.
+func compare(t *testing.T, d *device, b *testcluster.Solo) {
 	t.Helper()
-	base := t.TempDir()
-	image, dir := filepath.Join(base, "image"), filepath.Join(base, "disk")
-	if err := d.copyTo(image); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	b.kill()
+	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
+	b.Check(b.Suspend(true))
+	b.Check(d.copyTo(image))
+	b.Kill()
 	mountImage(t, image, dir)
 	claimed, there := durable(t, d.dir), records(t, dir)
 	missing := 0
@@ -176,15 +139,14 @@ func compare(t *testing.T, d *device, binary string, b *broker, l *ledger) {
 			missing++
 		}
 	}
-	if missing > 0 || len(claimed) == 0 {
-		t.Errorf("the log counts %d records as durable and the device lacks %d, want some records and none missing", len(claimed), missing)
+	if missing > 0 {
+		t.Errorf(systemtest.BrokenPromise+"the log counts %d records as durable, and the device lacks %d", len(claimed), missing)
+	} else if len(claimed) == 0 {
+		t.Error("the log counts no record as durable, want some")
 	}
-	other := mustStart(t, binary, dir)
-	defer other.kill()
-	n, err := l.missing(other.url)
-	if err != nil || n > 0 {
-		t.Errorf("%d messages were confirmed and the device lacks %d (error: %v), want none missing", l.count(), n, err)
-	}
+	defer b.Kill()
+	b.Start(data(dir))
+	b.Judge()
 }
 
 // inspect calls fn for each record of a broker's log.

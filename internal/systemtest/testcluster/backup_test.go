@@ -18,7 +18,7 @@ import (
 // meanwhile the messages are consumed and the log is compacted. The messages' disk space is freed
 // after the backup. The test then restores the backup into a cluster of another size.
 func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
-	needsLong(t)
+	onlyLong(t)
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")
 	asked := r.cluster.Brokers[r.random.IntN(3)] // This broker may lack a copy of one of the groups.

@@ -1,24 +1,28 @@
 package testcluster
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"os/exec"
 	"slices"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// poll is the polling interval.
-const poll = 5 * time.Millisecond
+const (
+	// poll is the pause between two attempts to inject a fault.
+	poll = 5 * time.Millisecond
+	// answerTime limits a GET request.
+	answerTime = time.Second
+)
 
 // Broker is one broker of a cluster: its addresses, its files and, while it runs, its process.
 type Broker struct {
@@ -34,8 +38,8 @@ type Broker struct {
 	user     string
 	password string
 	timeline *Timeline
-	// unexpected is a callback that runs if the process exits unexpectedly.
-	unexpected func(*Broker, error)
+	// problem reports an unexpected exit.
+	problem func(format string, args ...any)
 
 	mu struct {
 		sync.Mutex
@@ -46,14 +50,11 @@ type Broker struct {
 
 // process is one run of a broker.
 type process struct {
-	command  *exec.Cmd
-	done     chan struct{} // closed when the process has been reaped
-	expected chan struct{} // closed before an intended exit
-	once     sync.Once
-	paused   bool // Guarded by the broker's mu.
+	*launch.Process
+	expected atomic.Bool // set before an intended exit
+	paused   atomic.Bool
+	judged   chan struct{} // closed when the process has exited, and an unexpected exit is reported
 }
-
-func (p *process) expect() { p.once.Do(func() { close(p.expected) }) }
 
 // URL returns the broker's AMQP URL.
 func (b *Broker) URL() string { return "amqp://" + b.user + ":" + b.password + "@" + b.AMQP + "/" }
@@ -61,202 +62,136 @@ func (b *Broker) URL() string { return "amqp://" + b.user + ":" + b.password + "
 // Upgrade sets the binary for the next Launch.
 func (b *Broker) Upgrade(binary string) { b.binary = binary }
 
+// serve returns the broker's command line, with further arguments.
+func (b *Broker) serve(args ...string) []string {
+	return append([]string{"serve", "--name", b.Name, "--data", b.Data, "--amqp", b.AMQP, "--http", b.HTTP}, args...)
+}
+
 // Launch starts the process. It does not wait until the broker serves clients.
-func (b *Broker) Launch() error {
-	output, err := os.OpenFile(b.Output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+func (b *Broker) Launch() error { return b.launch(false) }
+
+func (b *Broker) launch(mayExit bool) error {
+	words := slices.Concat(b.host().Enter, []string{b.binary}, b.args)
+	command := exec.Command(words[0], words[1:]...)
+	command.SysProcAttr = attributes()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.mu.process; p != nil && p.State() == nil {
+		return fmt.Errorf("testcluster: %s is already running", b.Name)
+	}
+	started, err := launch.Run(command, b.Output)
 	if err != nil {
 		return err
 	}
-	defer output.Close() // The process has a descriptor of its own.
-	fmt.Fprintf(output, "--- %9.3f start\n", b.timeline.now().Seconds())
-	command := append(append(slices.Clone(b.host().Enter), b.binary), b.args...)
-	p := &process{command: exec.Command(command[0], command[1:]...), done: make(chan struct{}), expected: make(chan struct{})}
-	p.command.Stdout, p.command.Stderr = output, output
-	p.command.SysProcAttr = attributes()
+	b.timeline.Note("%s starts at %s, pid %d", b.Name, time.Now().Format("15:04:05.000"), started.PID())
+	p := &process{Process: started, judged: make(chan struct{})}
+	p.expected.Store(mayExit)
+	b.mu.process = p
+	go func() {
+		defer close(p.judged)
+		if <-p.Done(); !p.expected.Load() {
+			b.timeline.Note("%s exited unexpectedly: %v", b.Name, p.State())
+			b.problem("%s exited unexpectedly: %v\n%s", b.Name, p.State(), p.Tail(8192))
+		}
+	}()
+	return nil
+}
+
+// process returns the broker's newest process, or nil if the broker never started.
+func (b *Broker) process() *process {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.alive() != nil {
-		return fmt.Errorf("testcluster: %s is already running", b.Name)
-	}
-	if err := p.command.Start(); err != nil {
-		return err
-	}
-	b.timeline.Note("%s starts, pid %d", b.Name, p.command.Process.Pid)
-	b.mu.process = p
-	go b.reap(p)
-	return nil
-}
-
-func (b *Broker) reap(p *process) {
-	err := p.command.Wait()
-	select {
-	case <-p.expected:
-	default:
-		b.timeline.Note("%s exited unexpectedly: %v", b.Name, err)
-		b.unexpected(b, err)
-	}
-	close(p.done)
-}
-
-// alive returns the process while it runs, else nil. REQUIRES: mu held.
-func (b *Broker) alive() *process {
-	if p := b.mu.process; p != nil {
-		select {
-		case <-p.done:
-		default:
-			return p
-		}
-	}
-	return nil
+	return b.mu.process
 }
 
 // answers reports whether the process is running and is not paused.
 func (b *Broker) answers() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.alive()
-	return p != nil && !p.paused
+	p := b.process()
+	return p != nil && p.State() == nil && !p.paused.Load()
 }
 
 // AwaitReady returns when the broker serves clients.
 func (b *Broker) AwaitReady(ctx context.Context) error {
-	for {
-		if err := b.get(ctx, "/readyz", nil); err == nil {
-			b.timeline.Note("%s is ready", b.Name)
+	var answer error
+	err := wait.Poll(ctx, func() error {
+		if answer = b.get(ctx, "/readyz", nil); !b.answers() {
+			answer = errors.New("it is not running")
 			return nil
 		}
-		if !b.answers() {
-			return fmt.Errorf("testcluster: %s is not running:\n%s", b.Name, b.Tail(4096))
-		}
-		if err := base.Sleep(ctx, poll); err != nil {
-			return fmt.Errorf("testcluster: %s is not ready: %w\n%s", b.Name, err, b.Tail(4096))
-		}
+		return answer
+	})
+	if err = cmp.Or(err, answer); err != nil {
+		return fmt.Errorf("testcluster: %s is not ready: %w\n%s", b.Name, err, b.Tail(4096))
 	}
+	b.timeline.Note("%s is ready", b.Name)
+	return nil
 }
 
-// expectEnd allows the process to exit by itself. The returned channel is closed once it has exited.
+// expectEnd allows the process to exit by itself, unless it has exited already. The returned channel is
+// closed once it has exited. REQUIRES: the broker was launched.
 func (b *Broker) expectEnd() <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.alive()
-	if p == nil {
-		ended := make(chan struct{})
-		close(ended)
-		return ended
+	p := b.process()
+	if p.State() == nil {
+		p.expected.Store(true)
 	}
-	p.expect()
-	return p.done
+	return p.judged
 }
 
 // kill ends the process with SIGKILL and waits until it is gone.
 func (b *Broker) kill() {
-	b.mu.Lock()
-	p := b.alive()
-	b.mu.Unlock()
-	if p == nil {
-		return
+	if p := b.process(); p != nil {
+		ended := b.expectEnd()
+		p.Kill()
+		<-ended
 	}
-	p.expect()
-	_ = p.command.Process.Kill() // Fails only if the process has already exited.
-	<-p.done
 }
 
-// terminate sends SIGTERM and waits for the process to exit. If ctx ends first, it kills the
-// process.
+// terminate sends SIGTERM and waits for the process to exit. If ctx ends first, it kills the process.
 func (b *Broker) terminate(ctx context.Context) error {
-	b.mu.Lock()
-	p := b.alive()
-	b.mu.Unlock()
-	if p == nil {
+	p := b.process()
+	if p.State() != nil {
 		return nil
 	}
-	p.expect()
-	if err := p.command.Process.Signal(syscall.SIGTERM); err != nil {
-		return err
+	b.expectEnd()
+	if err := p.Stop(ctx); err != nil || !p.State().Success() {
+		return errors.Join(err, fmt.Errorf("testcluster: %s stopped with %v, want exit status 0:\n%s", b.Name, p.State(), b.Tail(4096)))
 	}
-	select {
-	case <-p.done:
-		if code := p.command.ProcessState.ExitCode(); code != 0 {
-			return fmt.Errorf("testcluster: %s stopped with exit status %d:\n%s", b.Name, code, b.Tail(4096))
-		}
-		return nil
-	case <-ctx.Done():
-		b.kill()
-		return fmt.Errorf("testcluster: %s did not stop: %w\n%s", b.Name, ctx.Err(), b.Tail(4096))
-	}
+	return nil
 }
 
 // pause(true) sends SIGSTOP and waits until the process has stopped. pause(false) sends SIGCONT.
 func (b *Broker) pause(paused bool) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.alive()
-	if p == nil {
-		return fmt.Errorf("testcluster: %s is not running", b.Name)
+	p := b.process()
+	if p.paused.Store(paused); !paused {
+		return p.Signal(resumeSignal)
 	}
-	p.paused = paused
-	if paused {
-		if err := p.command.Process.Signal(pauseSignal); err != nil {
-			return err
-		}
-		return awaitStop(p.command.Process.Pid)
+	if err := p.Signal(pauseSignal); err != nil {
+		return err
 	}
-	return p.command.Process.Signal(resumeSignal)
+	return awaitStop(p.PID())
 }
 
-// get sends a GET request to the broker's HTTP API. If the callback is not nil, it is called with the
-// response body.
-func (b *Broker) get(ctx context.Context, path string, into func(io.Reader) error) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+// api returns a client of the broker's HTTP API.
+func (b *Broker) api() systemtest.API {
+	return systemtest.API{URL: "http://" + b.HTTP, User: b.user, Password: b.password, Dial: b.dial}
+}
+
+// get decodes the JSON at a path of the HTTP API. It gives up soon, so that a poll can ask another broker.
+func (b *Broker) get(ctx context.Context, path string, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	return b.ask(ctx, http.MethodGet, path, nil, into)
+	return b.api().Get(ctx, path, out)
 }
 
 // post sends the given value as JSON to the broker's HTTP API.
 func (b *Broker) post(ctx context.Context, path string, body any) error {
-	encoded, err := json.Marshal(body)
-	if err != nil {
-		return err
-	}
-	return b.ask(ctx, http.MethodPost, path, bytes.NewReader(encoded), nil)
-}
-
-// ask sends a request to the broker's HTTP API.
-func (b *Broker) ask(ctx context.Context, method, path string, body io.Reader, into func(io.Reader) error) error {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+b.HTTP+path, body)
-	if err != nil {
-		return err
-	}
-	request.Close = true // A poll must not leave a connection behind.
-	request.SetBasicAuth(b.user, b.password)
-	client := http.Client{Transport: &http.Transport{DialContext: b.dial}}
-	response, err := client.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s %s of %s: %s", method, path, b.Name, response.Status)
-	}
-	if into == nil {
-		_, err = io.Copy(io.Discard, response.Body)
-		return err
-	}
-	return into(response.Body)
+	return b.api().Call(ctx, http.MethodPost, path, body, nil)
 }
 
 // Tail returns the last n bytes of the broker's output.
 func (b *Broker) Tail(n int64) string {
-	f, err := os.Open(b.Output)
-	if err != nil {
-		return ""
+	if p := b.process(); p != nil {
+		return p.Tail(n)
 	}
-	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.Size() > n {
-		if _, err := f.Seek(-n, io.SeekEnd); err != nil {
-			return ""
-		}
-	}
-	text, _ := io.ReadAll(f) // Partial output is good enough for a failure message.
-	return string(text)
+	return ""
 }

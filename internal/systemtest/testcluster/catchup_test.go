@@ -67,16 +67,6 @@ func (a *absence) stop(f *Flood) {
 	a.must(f.Stop(ctx))
 }
 
-// until waits until a condition holds.
-func (a *absence) until(what string, holds func() bool) {
-	a.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(a.ctx, catchUpTime, fmt.Errorf("waited %v for %s", catchUpTime, what))
-	defer cancel()
-	for !holds() {
-		a.must(base.Sleep(ctx, poll))
-	}
-}
-
 // windowTime is the interval over which throughput is measured.
 const windowTime = 500 * time.Millisecond
 
@@ -175,7 +165,7 @@ func (w *windows) String() string {
 // A mirror that was down catches up while the other brokers' clients keep running. After a short
 // absence it catches up from the log. After a long absence it needs a checkpoint and message bodies.
 func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
-	needsLong(t)
+	onlyLong(t)
 	for _, x := range []struct {
 		name             string
 		size             int
@@ -218,15 +208,15 @@ func (a *absence) lag() (m Mirror, leads bool) {
 func (a *absence) comeBack() {
 	a.t.Helper()
 	f := a.flood("passing", 1<<10, 0, a.living...)
-	a.until("the first delivery", func() bool { return f.Consumed() > 0 })
+	a.within(catchUpTime, "the first delivery", func() bool { return f.Consumed() > 0 })
 	var away Mirror
-	a.until("the leader to report the mirror's lag", func() (leads bool) {
+	a.within(catchUpTime, "the leader to report the mirror's lag", func() (leads bool) {
 		away, leads = a.lag()
 		return leads
 	})
 	a.must(a.mirror.Launch())
 	before, confirmed := away.Lag, f.Confirmed()
-	a.until("the mirror to catch up", func() bool {
+	a.within(catchUpTime, "the mirror to catch up", func() bool {
 		m, leads := a.lag()
 		if !leads {
 			return false
@@ -255,10 +245,10 @@ func (a *absence) inherit(size int, messages uint64) {
 		Queue: "waiting", Arguments: quorum("majority"), Consumers: []*Broker{a.mirror}, Window: 500, Size: size,
 	})
 	a.must(err)
-	a.until("the queued messages to be consumed", func() bool { return f.Consumed() >= messages })
+	a.within(catchUpTime, "the queued messages to be consumed", func() bool { return f.Consumed() >= messages })
 	a.stop(f)
 	for _, queue := range []string{"waiting", "passing"} {
-		a.until("the queue to be empty", func() bool {
+		a.within(catchUpTime, "the queue to be empty", func() bool {
 			q, err := a.mirror.queue(ctx, queue)
 			return err == nil && q.Messages == 0
 		})

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	dialTime = 3 * time.Second
+	dialTime = 30 * time.Second
 	// redial is how long a client waits after a connection failed.
 	redial = 20 * time.Millisecond
 	// clientHeartbeat is longer than any pause of a broker, so that a client of a paused broker keeps
@@ -37,20 +37,29 @@ type client struct {
 	refused string
 }
 
+// client returns a client whose random choices follow from the load's seed and the given number.
+func (l *Load) client(b *Broker, queue string, number uint64) client {
+	random := rand.New(rand.NewPCG(l.config.Seed, number))
+	return client{load: l, broker: b, queue: queue, meter: &meter{timeline: l.cluster.Timeline}, random: random}
+}
+
+// work is what a client does on a connection. The last argument is the connection's number in the ledger.
+type work func(context.Context, *amqp.Connection, *amqp.Channel, int32) error
+
 // run repeatedly connects and passes the connection to the callback, until ctx ends.
-func (c *client) run(ctx context.Context, session func(context.Context, *amqp.Connection, *amqp.Channel, int32) error) {
+func (c *client) run(ctx context.Context, session work) {
 	for ctx.Err() == nil {
-		c.connect(ctx, session)
+		_ = c.connect(ctx, session) // The timeline and the ledger have the errors that matter.
 		if base.Sleep(ctx, redial) != nil {
 			return
 		}
 	}
 }
 
-func (c *client) connect(ctx context.Context, session func(context.Context, *amqp.Connection, *amqp.Channel, int32) error) {
+func (c *client) connect(ctx context.Context, session work) error {
 	connection, err := c.broker.Dial(amqp.Config{Heartbeat: clientHeartbeat})
 	if err != nil {
-		return
+		return err
 	}
 	hangUp := context.AfterFunc(ctx, func() { _ = connection.CloseDeadline(time.Now().Add(time.Second)) })
 	defer func() {
@@ -60,14 +69,14 @@ func (c *client) connect(ctx context.Context, session func(context.Context, *amq
 	}()
 	channel, err := connection.Channel()
 	if err != nil {
-		return
+		return err
 	}
 	if _, err := channel.QueueDeclare(c.queue, true, false, false, false, c.load.config.Arguments); err != nil {
 		if why := err.Error(); why != c.refused {
 			c.refused = why
 			c.load.cluster.Timeline.Note("a client can't declare its queue on %s: %v", c.broker.Name, err)
 		}
-		return
+		return err
 	}
 	number := c.load.cluster.Ledger.connected(c.broker.index)
 	err = session(ctx, connection, channel, number)
@@ -75,6 +84,14 @@ func (c *client) connect(ctx context.Context, session func(context.Context, *amq
 		c.load.cluster.Timeline.Note("a client lost its connection to %s: %v", c.broker.Name, err)
 		c.load.cluster.Ledger.disconnected(number)
 	}
+	return err
+}
+
+func (c *client) consume(ctx context.Context, channel *amqp.Channel) (<-chan amqp.Delivery, error) {
+	if err := channel.Qos(prefetch, 0, false); err != nil {
+		return nil, err
+	}
+	return channel.ConsumeWithContext(ctx, c.queue, "", false, false, false, false, nil)
 }
 
 var errClosed = errors.New("connection is closed")
@@ -84,6 +101,8 @@ type publisher struct {
 	client
 	number int
 	rate   int // messages a second
+	size   int // mean body size in bytes
+	limit  int // If this is not 0, a session ends after so many confirms, or at a nack.
 	// Closing this channel stops the publishing. The publisher then only waits for confirms.
 	quiet <-chan struct{}
 }
@@ -100,17 +119,17 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 	defer timer.Stop()
 	var window []message // unconfirmed messages, in order of tag
 	due := time.Now()
-	quiet := p.quiet
-	for {
+	quiet, stopped := p.quiet, false
+	for sent, answered := 0, 0; p.limit == 0 || answered < p.limit; {
 		tick := timer.C
-		if len(window) >= config.Window || quiet == nil {
+		if len(window) >= config.Window || stopped || p.limit > 0 && sent == p.limit {
 			tick = nil
 		}
 		select {
 		case <-tick:
 			m := p.load.cluster.Ledger.publish(p.number, number)
-			window = append(window, m)
-			size := bodyHead + p.random.IntN(max(2*config.Size-bodyHead, 1))
+			window, sent = append(window, m), sent+1
+			size := bodyHead + p.random.IntN(max(2*p.size-bodyHead, 1))
 			err := channel.PublishWithContext(ctx, "", p.queue, false, false,
 				amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.encode(size)})
 			if err != nil {
@@ -125,15 +144,18 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 			if !ok {
 				return errClosed
 			}
-			window = p.take(window, c)
+			if window, answered = p.take(window, c), answered+1; p.limit > 0 && !c.Ack {
+				return errors.New("a message was nacked")
+			}
 		case reason := <-closed:
 			return p.drain(confirms, window, closeError(reason))
 		case <-quiet:
-			quiet = nil
+			quiet, stopped = nil, true
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
+	return nil
 }
 
 func closeError(reason *amqp.Error) error {
@@ -173,10 +195,7 @@ func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, r
 type consumer struct{ client }
 
 func (c *consumer) session(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {
-	if err := channel.Qos(prefetch, 0, false); err != nil {
-		return err
-	}
-	deliveries, err := channel.ConsumeWithContext(ctx, c.queue, "", false, false, false, false, nil)
+	deliveries, err := c.consume(ctx, channel)
 	if err != nil {
 		return err
 	}

@@ -3,21 +3,20 @@ package testcluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // settleTime is how long after a fault a broker still counts as unhealthy, because earlier traffic
@@ -61,8 +60,8 @@ type Cluster struct {
 	}
 }
 
-// Start starts a cluster and returns when all its brokers serve.
-func Start(ctx context.Context, config Config) (*Cluster, error) {
+// prepare chooses the brokers' addresses and command lines.
+func prepare(config Config) (*Cluster, error) {
 	c := &Cluster{config: config, Timeline: newTimeline(config.Log), wires: make(map[[2]int]*proxy.Proxy)}
 	c.Ledger = newLedger(c.Timeline, config.Brokers)
 	host := loopback()
@@ -92,7 +91,16 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	err := c.launch(c.Brokers)
+	return c, nil
+}
+
+// Start starts a cluster and returns when all its brokers serve.
+func Start(ctx context.Context, config Config) (*Cluster, error) {
+	c, err := prepare(config)
+	if err != nil {
+		return nil, err
+	}
+	err = c.launch(c.Brokers)
 	if err == nil && config.Launched != nil {
 		err = config.Launched(ctx, c)
 	}
@@ -110,13 +118,10 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 func (c *Cluster) place(config Config, addresses []string, i int) *Broker {
 	name := fmt.Sprintf("b%d", i+1)
 	return &Broker{
-		Name: name, index: i, binary: config.Binary, timeline: c.Timeline,
+		Name: name, index: i, binary: config.Binary, timeline: c.Timeline, problem: c.problem,
 		AMQP: addresses[0], HTTP: addresses[1], Backbone: addresses[2],
 		user: cmp.Or(config.User, "guest"), password: cmp.Or(config.Password, "guest"),
 		Data: filepath.Join(config.Dir, name), Output: filepath.Join(config.Dir, name+".log"),
-		unexpected: func(b *Broker, err error) {
-			c.problem("%s exited unexpectedly: %v\n%s", b.Name, err, b.Tail(8192))
-		},
 	}
 }
 
@@ -135,7 +140,7 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 		}
 		list = append(list, other.Name+"="+address)
 	}
-	b.args = append([]string{"serve", "--name", b.Name, "--data", b.Data, "--amqp", b.AMQP, "--http", b.HTTP}, config.Args...)
+	b.args = b.serve(config.Args...)
 	if !config.Alone {
 		b.args = append(b.args, "--cluster", strings.Join(list, ","))
 	}
@@ -160,10 +165,7 @@ func (c *Cluster) Join() (*Broker, error) {
 		}
 	}
 	b := c.place(c.config, addresses, len(c.Brokers))
-	b.args = append([]string{
-		"serve", "--name", b.Name, "--data", b.Data, "--amqp", b.AMQP, "--http", b.HTTP,
-		"--backbone", b.Backbone, "--join", strings.Join(others, ","),
-	}, c.config.Args...)
+	b.args = append(b.serve("--backbone", b.Backbone, "--join", strings.Join(others, ",")), c.config.Args...)
 	c.Brokers = append(c.Brokers, b)
 	c.Ledger.joined()
 	return b, b.Launch()
@@ -334,7 +336,7 @@ func (b *Broker) groups(ctx context.Context) ([]group, error) {
 		Name   string  `json:"name"`
 		Groups []group `json:"groups"`
 	}
-	err := b.get(ctx, "/api/nodes", func(r io.Reader) error { return json.NewDecoder(r).Decode(&nodes) })
+	err := b.get(ctx, "/api/nodes", &nodes)
 	for _, n := range nodes {
 		if n.Name == b.Name {
 			return n.Groups, err
@@ -353,7 +355,7 @@ type queueView struct {
 
 func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 	var q queueView
-	err := b.get(ctx, "/api/queues/%2F/"+url.PathEscape(name), func(r io.Reader) error { return json.NewDecoder(r).Decode(&q) })
+	err := b.get(ctx, "/api/queues/%2F/"+url.PathEscape(name), &q)
 	return q, err
 }
 
@@ -361,21 +363,18 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 // claim to lead, Leader returns the one with the highest term. Any brokers that are passed as the
 // last arguments are not asked.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
-	for {
-		if b := c.leader(ctx, queue, without); b != nil {
-			return b, nil
-		}
-		if err := base.Sleep(ctx, poll); err != nil {
-			return nil, fmt.Errorf("testcluster: no leader of %s: %w", queue, err)
-		}
+	var b *Broker
+	if err := wait.Poll(ctx, wait.True(func() bool { b = c.leader(ctx, queue, without); return b != nil })); err != nil {
+		return nil, fmt.Errorf("testcluster: no leader of %s: %w", queue, err)
 	}
+	return b, nil
 }
 
 func (c *Cluster) leader(ctx context.Context, queue string, without []*Broker) *Broker {
 	var leader *Broker
 	var term uint64
 	for _, b := range c.Brokers {
-		if !b.answers() || contains(without, b) {
+		if !b.answers() || slices.Contains(without, b) {
 			continue
 		}
 		q, err := b.queue(ctx, queue)
@@ -408,22 +407,7 @@ func (c *Cluster) Lead(ctx context.Context, queue string, b *Broker) error {
 	return leader.Transfer(ctx, q.Group, b)
 }
 
-func contains(brokers []*Broker, b *Broker) bool {
-	for _, other := range brokers {
-		if other == b {
-			return true
-		}
-	}
-	return false
-}
-
 // Mirrors returns all brokers except for b.
 func (c *Cluster) Mirrors(b *Broker) []*Broker {
-	var mirrors []*Broker
-	for _, other := range c.Brokers {
-		if other != b {
-			mirrors = append(mirrors, other)
-		}
-	}
-	return mirrors
+	return slices.DeleteFunc(slices.Clone(c.Brokers), func(other *Broker) bool { return other == b })
 }

@@ -40,7 +40,7 @@ func TestAByteOfTheTailFlips(t *testing.T) {
 			if err := at.flip(); err != nil {
 				return err
 			}
-			if err := b.Launch(); err != nil {
+			if err := b.launch(true); err != nil {
 				return err
 			}
 			return b.endsDamaged(ctx, at)
@@ -127,7 +127,7 @@ func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 			if d.Ack(false) == nil {
 				got[i] = true
 			}
-		case <-time.After(drainTime):
+		case <-time.After(bound(drainTime)):
 			return
 		}
 	}
@@ -160,18 +160,15 @@ func (s *spot) mend(ctx context.Context, c *Cluster, b *Broker) error {
 
 // endsDamaged waits until the process exits, and checks that the process has reported its damaged log.
 func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
-	b.mu.Lock()
-	p := b.mu.process
-	b.mu.Unlock()
-	p.expect()
-	ctx, cancel := context.WithTimeout(ctx, drainTime) // Without a limit, the test could pass merely because compaction finds the damage later.
+	// Without a limit, the test could pass merely because compaction finds the damage later.
+	ctx, cancel := context.WithTimeout(ctx, bound(drainTime))
 	defer cancel()
 	select {
-	case <-p.done:
+	case <-b.expectEnd():
 	case <-ctx.Done():
 		return fmt.Errorf("%s keeps running with a damaged log", b.Name)
 	}
-	if code := p.command.ProcessState.ExitCode(); code != exitDamaged {
+	if code := b.process().State().ExitCode(); code != exitDamaged {
 		return fmt.Errorf("%s ended with exit status %d, want %d", b.Name, code, exitDamaged)
 	}
 	if said := b.Tail(8192); !strings.Contains(said, "log: damaged: "+at.file) {

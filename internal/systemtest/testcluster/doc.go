@@ -25,6 +25,9 @@
 //   - -two-sites cuts two federated clusters apart (make two-sites);
 //   - -joins adds brokers under load (make members).
 //
+// A Solo is one standalone broker, for the suites crashtest and storagetest. Its Ledger also checks that a
+// message whose ack is synced never comes back, and that even requeued messages come in order.
+//
 // A Flood is an alternative to a Load. A Flood's clients run at full speed, never reconnect, and
 // detect lost and duplicated messages without a Ledger.
 package testcluster

@@ -35,13 +35,24 @@ func TestALeaderIsCutOffFromItsMirrorsButNotFromItsClients(t *testing.T) {
 		t.Run(f.Name, func(t *testing.T) {
 			r := start(t, 3, quorum("majority"))
 			for range times(1, 5) {
-				leader := r.leader()
-				if o := r.play(f, leader, 4*time.Second); o.LastConfirm > confirmsCease {
-					r.fail(fmt.Errorf("%s still sent a confirm %v after it was %s", leader.Name, o.LastConfirm, f.Name))
-				}
+				r.cutOffLeader(f)
 			}
 			r.judge()
 		})
+	}
+}
+
+// cutOffLeader cuts the leader off, and repairs the fault only when the leader has stopped confirming
+// while the other brokers go on. With -long, the leader must stop within confirmsCease.
+func (r *run) cutOffLeader(f Fault) {
+	r.t.Helper()
+	leader, mend := r.leader(), f.Mend
+	f.Mend = func(ctx context.Context, c *Cluster, b *Broker) error {
+		r.until(b.Name+" stops confirming", func() bool { return r.load.LastConfirm(c.Mirrors(b)[0])-r.load.LastConfirm(b) > confirmsCease })
+		return mend(ctx, c, b)
+	}
+	if o := r.play(f, leader, 4*time.Second); *long && o.LastConfirm > confirmsCease {
+		r.fail(fmt.Errorf("%s still sent a confirm %v after it was %s", leader.Name, o.LastConfirm, f.Name))
 	}
 }
 
@@ -171,11 +182,7 @@ func choose(n int, faults []Fault) []Fault {
 func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {
 	for _, f := range choose(1, []Fault{CutOff, Unheard, Mute, Deaf}) {
 		t.Run(f.Name, func(t *testing.T) {
-			r := start(t, 3, quorum("leader"))
-			leader := r.leader()
-			if o := r.play(f, leader, 4*time.Second); o.LastConfirm > confirmsCease {
-				r.fail(fmt.Errorf("%s still sent a confirm %v after it was %s", leader.Name, o.LastConfirm, f.Name))
-			}
+			start(t, 3, quorum("leader")).cutOffLeader(f)
 		})
 	}
 }

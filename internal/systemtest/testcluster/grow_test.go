@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,7 +121,7 @@ func (g *growing) running() (all []*Broker) {
 func (g *growing) asked(but ...*Broker) *Broker {
 	g.t.Helper()
 	for _, b := range g.running() {
-		if !contains(but, b) {
+		if !slices.Contains(but, b) {
 			return b
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 var (
@@ -31,12 +32,12 @@ var (
 	keep     = flag.String("keep", "", "keep the brokers' data and output below this directory")
 )
 
-// needsLong skips a test that writes hundreds of megabytes, unless the flag -long is set.
-func needsLong(t *testing.T) {
-	t.Helper()
-	if !*long {
-		t.Skip("skipped: runs with -long (make faults)")
+// bound returns an upper bound on real time. It applies only with -long: a busy machine may miss any.
+func bound(limit time.Duration) time.Duration {
+	if *long {
+		return limit
 	}
+	return wait.Patience
 }
 
 // run is a test's cluster and clients.
@@ -181,6 +182,7 @@ func (r *run) judge() Counts {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, 2*recoverTime)
 	defer cancel()
+	r.load.drainTime = bound(drainTime)
 	drained := r.load.Drain(ctx)
 	counts, problems := r.cluster.Ledger.Judge()
 	problems = append(problems, r.cluster.Problems()...)

@@ -1,13 +1,9 @@
 package testcluster
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
-	"net/http"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -157,19 +153,10 @@ func (r *run) measureStart(b *Broker) (took time.Duration, memory int64) {
 
 func (r *run) liveHeap(ctx context.Context, profiler string) (live int64) {
 	r.t.Helper()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+profiler+"/debug/pprof/heap?gc=1&debug=1", nil)
+	var profile string
+	r.must(systemtest.API{URL: "http://" + profiler}.Get(ctx, "/debug/pprof/heap?gc=1&debug=1", &profile))
+	_, size, _ := strings.Cut(profile, "# HeapAlloc = ")
+	_, err := fmt.Sscan(size, &live)
 	r.must(err)
-	response, err := http.DefaultClient.Do(request)
-	r.must(err)
-	defer response.Body.Close()
-	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
-		if n, found := strings.CutPrefix(lines.Text(), "# HeapAlloc = "); found {
-			live, err = strconv.ParseInt(n, 10, 64)
-			r.must(err)
-		}
-	}
-	if live == 0 {
-		r.fail(errors.New("the profiler reports no heap size"))
-	}
 	return live
 }

@@ -55,6 +55,7 @@ type record struct {
 	from, to  int32  // the publisher's connection, and the connection of the last delivery
 	fate      fate
 	count     uint8 // deliveries, capped at 255
+	synced    bool  // whether an ack of the message is known to be on disk
 }
 
 type fate uint8
@@ -92,12 +93,16 @@ type Ledger struct {
 		// as problems unless the test has called leadersHandOver.
 		suspected []string
 		handsOver bool
+		// With only one consumer at a time, not even a fault excuses a delivery out of order.
+		oneConsumer bool
 	}
 }
 
 // Counts summarizes a ledger.
 type Counts struct {
 	Published, Confirmed, Nacked, Delivered int
+	// Synced counts messages whose ack is known to be on disk.
+	Synced int
 	// Returned counts legitimate redeliveries: the earlier delivery went to a client of an unhealthy
 	// broker.
 	Returned int
@@ -116,11 +121,11 @@ type Counts struct {
 	Late int
 
 	// These counts must be 0; see the package comment.
-	Lost, Doubled, Reordered, Damaged, NackedLiving, Unconfirmed int
+	Lost, Doubled, Resurrected, Reordered, Damaged, NackedLiving, Unconfirmed int
 }
 
 func (c Counts) bad() int {
-	return c.Lost + c.Doubled + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
+	return c.Lost + c.Doubled + c.Resurrected + c.Reordered + c.Damaged + c.NackedLiving + c.Unconfirmed
 }
 
 func (c Counts) String() string {
@@ -129,9 +134,9 @@ func (c Counts) String() string {
 		verdict = systemtest.BrokenPromise
 	}
 	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged as redelivered (%d of them needlessly), %d late without the flag, %d late from before a fault, %d nacked; "+
-		"lost %d, doubled %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
+		"lost %d, doubled %d, resurrected %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
 		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Unflagged, c.Late, c.Nacked,
-		c.Lost, c.Doubled, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
+		c.Lost, c.Doubled, c.Resurrected, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
 }
 
 func newLedger(timeline *Timeline, brokers int) *Ledger {
@@ -262,15 +267,15 @@ func (l *Ledger) confirm(m message, ack bool) time.Duration {
 
 func millis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// deliver records a delivery.
-func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
+// deliver records a delivery. It returns the message, or the zero value if the body is damaged.
+func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) message {
 	m, err := decode(body)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil || m.publisher >= len(l.mu.records) || m.seq == 0 || int(m.seq) > len(l.mu.records[m.publisher]) {
 		l.mu.counts.Damaged++
 		l.problem("a delivery is damaged: %v (error: %v)", m, err)
-		return
+		return message{}
 	}
 	r, to, now := &l.mu.records[m.publisher][m.seq-1], l.mu.links[connection], l.timeline.now()
 	l.mu.counts.Delivered++
@@ -278,6 +283,12 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 		l.mu.counts.Flagged++
 	}
 	switch {
+	case r.synced:
+		l.mu.counts.Resurrected++
+		l.problem("%v came back after its ack was synced", m)
+	case l.mu.oneConsumer && m.seq <= to.last[m.publisher]:
+		l.mu.counts.Reordered++
+		l.problem("%v came to the only consumer after that publisher's message %d, want publish order", m, to.last[m.publisher])
 	case r.count > 0:
 		l.again(m, r, to, connection, redelivered)
 	case redelivered && l.allWell(millis(r.published)):
@@ -298,8 +309,35 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 			l.mu.counts.Unflagged++
 		}
 	}
+	if l.mu.oneConsumer {
+		to.last[m.publisher] = m.seq
+	}
 	r.to, r.delivered = connection, uint32(now.Milliseconds())
 	r.count = uint8(min(int(r.count)+1, 255))
+	return m
+}
+
+// synced records that the acks of some messages are on disk.
+func (l *Ledger) synced(acked []message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range acked {
+		if m != (message{}) {
+			l.mu.records[m.publisher][m.seq-1].synced = true
+			l.mu.counts.Synced++
+		}
+	}
+}
+
+// forgetDeliveries makes the ledger expect every confirmed message once more.
+func (l *Ledger) forgetDeliveries() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, records := range l.mu.records {
+		for i := range records {
+			records[i].count = 0
+		}
+	}
 }
 
 // The again method checks a repeated delivery. REQUIRES: mu held.
@@ -357,11 +395,11 @@ func (l *Ledger) outstanding() (undelivered, unconfirmed int) {
 	return undelivered, unconfirmed
 }
 
-// delivered returns the number of deliveries so far.
-func (l *Ledger) delivered() int {
+// counts returns the counts so far.
+func (l *Ledger) counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.counts.Delivered
+	return l.mu.counts
 }
 
 // Judge returns the counts and the broken guarantees. Call it after everything is consumed.

@@ -3,6 +3,8 @@ package testcluster
 import (
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // All other tests here rely on the ledger, so it must detect every kind of violation.
@@ -75,6 +77,28 @@ func TestLedgerDetectsViolations(t *testing.T) {
 				l.deliver(c, body(m[1-i]), false)
 			}
 		}, Counts{Reordered: 1}},
+		{"a message comes back after a crash, although its ack was synced", func(l *Ledger) {
+			m := publish(l, 1)[0]
+			l.confirm(m, true)
+			l.synced([]message{l.deliver(l.connected(0), body(m), false)})
+			l.faulted(0)
+			l.deliver(l.connected(0), body(m), true)
+		}, Counts{Resurrected: 1}},
+		{"the only consumer gets redeliveries in the wrong order after a crash", func(l *Ledger) {
+			m, c := publish(l, 2), l.connected(0)
+			l.mu.oneConsumer = true
+			l.faulted(0)
+			for i := range m {
+				l.confirm(m[i], true)
+				l.deliver(c, body(m[1-i]), true)
+			}
+		}, Counts{Reordered: 1}},
+		{"a second copy of the data lacks a message", func(l *Ledger) {
+			m := publish(l, 1)[0]
+			l.confirm(m, true)
+			l.deliver(l.connected(0), body(m), false)
+			l.forgetDeliveries()
+		}, Counts{Lost: 1}},
 		{"a body is damaged", func(l *Ledger) {
 			b := body(publish(l, 1)[0])
 			b[50]++
@@ -88,13 +112,13 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			got, problems := l.Judge()
 			only := Counts{
 				Lost: got.Lost, Doubled: got.Doubled, Reordered: got.Reordered, Damaged: got.Damaged,
-				NackedLiving: got.NackedLiving, Unconfirmed: got.Unconfirmed, Returned: got.Returned,
+				NackedLiving: got.NackedLiving, Unconfirmed: got.Unconfirmed, Returned: got.Returned, Resurrected: got.Resurrected,
 			}
 			if only != c.want {
 				t.Errorf("the ledger counted %v, want the violations of %v", got, c.want)
 			}
-			if (c.want.bad() > 0) != (len(problems) > 0) {
-				t.Errorf("want problems if and only if there are violations, got: %s", strings.Join(problems, "\n"))
+			if (c.want.bad() > 0) != (len(problems) > 0) || (c.want.bad() > 0) != strings.Contains(got.String(), systemtest.BrokenPromise) {
+				t.Errorf("want problems and the mark of a broken promise if and only if there are violations, got: %s", strings.Join(problems, "\n"))
 			}
 		})
 	}

@@ -3,7 +3,6 @@ package testcluster
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"sync"
@@ -12,12 +11,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 const (
 	// firstTime is the timeout for each client's first confirm or delivery.
-	firstTime = 30 * time.Second
-	// drainTime is how long Drain waits for another delivery. After that, missing messages count as lost.
+	firstTime = wait.Patience
+	// drainTime is the default of Load.drainTime.
 	drainTime = 10 * time.Second
 	// probePause is the pause between two writes of the disk probe.
 	probePause = 10 * time.Millisecond
@@ -50,23 +50,20 @@ type Load struct {
 	publishers []*publisher
 	consumers  []*consumer
 	disk       *meter
+	// drainTime is how long Drain waits for another delivery. After that, missing messages count as lost.
+	drainTime time.Duration
 }
 
 // StartLoad starts the clients and returns when each of them has had a confirm
 // or a message.
 func (c *Cluster) StartLoad(ctx context.Context, config LoadConfig) (*Load, error) {
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	l := &Load{cluster: c, config: config, cancel: cancel, quiet: make(chan struct{})}
+	l := &Load{cluster: c, config: config, cancel: cancel, quiet: make(chan struct{}), drainTime: drainTime}
 	l.begin = func(b *Broker, rate int) {
 		for n, queue := range append([]string{config.Queue}, config.Also...) {
-			newClient := func(kind int) client {
-				return client{
-					load: l, broker: b, queue: queue, meter: &meter{timeline: c.Timeline},
-					random: rand.New(rand.NewPCG(config.Seed, uint64(b.index)<<8|uint64(2*n+kind))),
-				}
-			}
-			p := &publisher{client: newClient(0), number: c.Ledger.publisher(), rate: rate, quiet: l.quiet}
-			k := &consumer{newClient(1)}
+			number := uint64(b.index)<<8 | uint64(2*n)
+			p := &publisher{client: l.client(b, queue, number), number: c.Ledger.publisher(), rate: rate, size: config.Size, quiet: l.quiet}
+			k := &consumer{l.client(b, queue, number+1)}
 			l.publishers, l.consumers = append(l.publishers, p), append(l.consumers, k)
 			l.wait.Go(func() { p.run(running, p.session) })
 			l.wait.Go(func() { k.run(running, k.session) })
@@ -112,7 +109,7 @@ func (l *Load) Leave(b *Broker) {
 // meters returns the meters of the given brokers' publishers and consumers.
 func (l *Load) meters(of []*Broker) (confirms, deliveries []*meter) {
 	for i, p := range l.publishers {
-		if contains(of, p.broker) {
+		if slices.Contains(of, p.broker) {
 			confirms, deliveries = append(confirms, p.meter), append(deliveries, l.consumers[i].meter)
 		}
 	}
@@ -134,21 +131,16 @@ func probe(ctx context.Context, f *os.File, m *meter) {
 // AwaitFlow waits until each client of the given brokers has had a confirm or a delivery after the
 // given time.
 func (l *Load) AwaitFlow(ctx context.Context, since time.Duration, brokers ...*Broker) error {
-	for {
-		var still string
+	return wait.Poll(ctx, func() error {
 		for i, p := range l.publishers {
 			confirm, message := p.meter.newest(), l.consumers[i].meter.newest()
-			if contains(brokers, p.broker) && (confirm <= since || message <= since) {
-				still = fmt.Sprintf("%s at %s: last confirm at %.3f, last message at %.3f", p.queue, p.broker.Name, confirm.Seconds(), message.Seconds())
+			if slices.Contains(brokers, p.broker) && (confirm <= since || message <= since) {
+				return fmt.Errorf("testcluster: clients are stalled: %s at %s: last confirm at %.3f, last message at %.3f, now %.3f",
+					p.queue, p.broker.Name, confirm.Seconds(), message.Seconds(), l.cluster.Timeline.now().Seconds())
 			}
 		}
-		if still == "" {
-			return nil
-		}
-		if err := base.Sleep(ctx, poll); err != nil {
-			return fmt.Errorf("testcluster: clients are stalled: %s, now %.3f: %w", still, l.cluster.Timeline.now().Seconds(), err)
-		}
-	}
+		return nil
+	})
 }
 
 // Begin starts measuring stalls.
@@ -213,10 +205,10 @@ func (l *Load) Drain(ctx context.Context) error {
 		if undelivered == 0 && unconfirmed == 0 {
 			break
 		}
-		if n := l.cluster.Ledger.delivered(); n != last {
+		if n := l.cluster.Ledger.counts().Delivered; n != last {
 			last, lastTime = n, time.Now()
 		}
-		if time.Since(lastTime) > drainTime {
+		if time.Since(lastTime) > l.drainTime {
 			l.cluster.Timeline.Note("deliveries have stopped with %d messages undelivered and %d unconfirmed", undelivered, unconfirmed)
 			break
 		}
@@ -229,23 +221,17 @@ func (l *Load) Drain(ctx context.Context) error {
 
 // awaitEmpty waits until every broker reports empty queues, which proves that no message is stuck.
 func (l *Load) awaitEmpty(ctx context.Context) error {
-	ctx, stop := context.WithTimeout(ctx, drainTime)
+	ctx, stop := context.WithTimeout(ctx, l.drainTime)
 	defer stop()
-	for {
-		var left string
+	return wait.Poll(ctx, func() error {
 		for _, p := range l.publishers {
-			q, err := p.broker.queue(ctx, p.queue)
-			if err != nil || q.Messages > 0 {
-				left = fmt.Sprintf("%s reports %d ready and %d unacked messages in %s (error: %v)", p.broker.Name, q.Ready, q.Unacked, p.queue, err)
+			if q, err := p.broker.queue(ctx, p.queue); err != nil || q.Messages > 0 {
+				return fmt.Errorf("testcluster: %s reports %d ready and %d unacked messages in %s (error: %v), want none",
+					p.broker.Name, q.Ready, q.Unacked, p.queue, err)
 			}
 		}
-		if left == "" {
-			return nil
-		}
-		if err := base.Sleep(ctx, 20*poll); err != nil {
-			return fmt.Errorf("testcluster: a queue is not empty: %s", left)
-		}
-	}
+		return nil
+	})
 }
 
 // Close ends the clients.

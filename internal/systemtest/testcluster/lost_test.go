@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // Lost is a fault that deletes a broker's data. The broker restarts with an empty directory, and an
@@ -49,16 +49,14 @@ func lost(name string, then func(ctx context.Context, c *Cluster, b *Broker) err
 
 // replace asks another broker to admit b as a new member, and retries until that succeeds.
 func (c *Cluster) replace(ctx context.Context, b *Broker) error {
-	for {
+	return wait.Poll(ctx, func() error {
 		out, err := exec.CommandContext(ctx, b.binary, "replace", b.Name, "--api", "http://guest:guest@"+c.Mirrors(b)[0].HTTP).CombinedOutput()
-		if err == nil {
-			c.Timeline.Note("%s is replaced: %s", b.Name, out)
-			return nil
-		}
-		if base.Sleep(ctx, 20*poll) != nil {
+		if err != nil {
 			return fmt.Errorf("replace %s: %w: %s", b.Name, err, out)
 		}
-	}
+		c.Timeline.Note("%s is replaced: %s", b.Name, out)
+		return nil
+	})
 }
 
 // A broker that has lost its data recovers the data from the others and is a full member again. Other

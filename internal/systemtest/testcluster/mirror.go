@@ -1,12 +1,8 @@
 package testcluster
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 )
 
 // Mirror is a mirror's status as its group's leader reports it.
@@ -34,7 +30,7 @@ func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, 
 			Mirrors []Mirror `json:"mirrors"`
 		} `json:"groups"`
 	}
-	if err := b.get(ctx, "/api/cluster", func(r io.Reader) error { return json.NewDecoder(r).Decode(&v) }); err != nil {
+	if err := b.get(ctx, "/api/cluster", &v); err != nil {
 		return Mirror{}, err
 	}
 	for _, g := range v.Groups {
@@ -49,9 +45,5 @@ func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, 
 
 // Transfer asks b to transfer a group's leadership to the given broker. b need not be the leader.
 func (b *Broker) Transfer(ctx context.Context, group uint32, to *Broker) error {
-	body, err := json.Marshal(map[string]any{"group": group, "to": to.Name})
-	if err != nil {
-		return err
-	}
-	return b.ask(ctx, http.MethodPost, "/api/cluster/transfer", bytes.NewReader(body), nil)
+	return b.post(ctx, "/api/cluster/transfer", map[string]any{"group": group, "to": to.Name})
 }

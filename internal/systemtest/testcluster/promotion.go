@@ -2,9 +2,7 @@ package testcluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 )
 
 // Promotion is a broker's report of a change of a group's leader.
@@ -55,6 +53,6 @@ func (p *Promotion) check(living []*Broker) error {
 // Promotions returns the leader changes that b has seen, newest first.
 func (b *Broker) Promotions(ctx context.Context) ([]Promotion, error) {
 	var cluster struct{ Promotions []Promotion }
-	err := b.get(ctx, "/api/cluster", func(r io.Reader) error { return json.NewDecoder(r).Decode(&cluster) })
+	err := b.get(ctx, "/api/cluster", &cluster)
 	return cluster.Promotions, err
 }

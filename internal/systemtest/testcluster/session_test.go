@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // session is a test's own AMQP channel, separate from the clients that generate the load.
@@ -79,9 +80,13 @@ func (r *run) drained(b *Broker, queue string) {
 // until waits until a condition holds.
 func (r *run) until(what string, is func() bool) {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("timed out after %v waiting until %s", recoverTime, what))
+	r.within(recoverTime, what, is)
+}
+
+// within is like until, with a limit of its own.
+func (r *run) within(limit time.Duration, what string, is func() bool) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeoutCause(r.ctx, limit, fmt.Errorf("waited %v for this: %s", limit, what))
 	defer cancel()
-	for !is() {
-		r.must(base.Sleep(ctx, poll))
-	}
+	r.must(wait.Poll(ctx, wait.True(is)))
 }

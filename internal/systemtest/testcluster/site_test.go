@@ -2,9 +2,7 @@ package testcluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -65,7 +63,7 @@ func (s *site) federateFrom(other *site) {
 
 func (s *site) put(path, format string, args ...any) {
 	s.t.Helper()
-	s.must(s.living().ask(s.ctx, http.MethodPut, path, strings.NewReader(fmt.Sprintf(format, args...)), nil))
+	s.must(s.living().api().Call(s.ctx, http.MethodPut, path, fmt.Sprintf(format, args...), nil))
 }
 
 // living returns the first broker that runs. The test kills one broker of a site at a time.
@@ -85,7 +83,7 @@ func (s *site) setWires(there, back proxy.Mode) {
 // link returns the status of the site's only link, or the zero value if the status is unavailable.
 func (s *site) link() httpapi.Link {
 	var links []httpapi.Link
-	err := s.living().get(s.ctx, "/api/links", func(body io.Reader) error { return json.NewDecoder(body).Decode(&links) })
+	err := s.living().get(s.ctx, "/api/links", &links)
 	if err != nil || len(links) != 1 {
 		return httpapi.Link{}
 	}
@@ -167,7 +165,7 @@ func (s *site) publishUntil(running context.Context) bool {
 // backlog returns the number of messages that wait on this site for the other site's link.
 func (s *site) backlog() (messages uint64, err error) {
 	var queues []httpapi.Queue
-	err = s.living().get(s.ctx, "/api/queues", func(body io.Reader) error { return json.NewDecoder(body).Decode(&queues) })
+	err = s.living().get(s.ctx, "/api/queues", &queues)
 	for _, q := range queues {
 		if strings.HasPrefix(q.Name, "federation: ") {
 			return q.Messages, err

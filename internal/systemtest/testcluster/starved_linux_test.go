@@ -34,7 +34,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 	}
 	r := startConfig(t, Config{Dir: directory(t), Brokers: 3, Direct: true})
 	for _, b := range r.cluster.Brokers {
-		enter(t, quota, b.alive().command)
+		enter(t, quota, b.process().PID())
 	}
 	// The three publishers send a total of 200 messages per second.
 	r.load, err = r.cluster.StartLoad(r.ctx, LoadConfig{Queue: "starved", Arguments: quorum("majority"), Rate: 67, Window: 1000, Size: 1024, Seed: r.seed})
@@ -75,9 +75,9 @@ func newCPUQuota(t *testing.T) (systemtest.ControlGroup, error) {
 }
 
 // enter moves a running process into a control group.
-func enter(t *testing.T, g systemtest.ControlGroup, command *exec.Cmd) {
+func enter(t *testing.T, g systemtest.ControlGroup, pid int) {
 	t.Helper()
-	if err := g.Set("cgroup.procs", strconv.Itoa(command.Process.Pid)); err != nil {
+	if err := g.Set("cgroup.procs", strconv.Itoa(pid)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -101,7 +101,7 @@ func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
 		}
 		loops = append(loops, loop)
 		pin(t, loop, i)
-		enter(t, g, loop)
+		enter(t, g, loop.Process.Pid)
 	}
 	return stop
 }

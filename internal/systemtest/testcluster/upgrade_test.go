@@ -3,11 +3,9 @@ package testcluster
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -72,7 +70,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 func (r *run) putShovel(b *Broker, name string) {
 	r.t.Helper()
 	value := fmt.Sprintf(`{"value":{"src-uri":"amqp://","src-queue":"%s.in","dest-uri":"amqp://","dest-queue":"%[1]s.out"}}`, name)
-	r.must(b.ask(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, strings.NewReader(value), nil))
+	r.must(b.api().Call(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, value, nil))
 }
 
 // startShovels expects each of the named shovels to be stopped, and to run once an administrator
@@ -82,7 +80,7 @@ func (r *run) startShovels(b *Broker, names ...string) {
 	for i, name := range names {
 		is := func(state, reason string) bool {
 			var links []httpapi.Link
-			err := b.get(r.ctx, "/api/links", func(body io.Reader) error { return json.NewDecoder(body).Decode(&links) })
+			err := b.get(r.ctx, "/api/links", &links)
 			return err == nil && len(links) == len(names) && links[i].State == state && strings.Contains(links[i].Reason, reason)
 		}
 		r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(httpapi.LinkStopped, "no owner") })
@@ -168,7 +166,7 @@ func (r *run) describe(b *Broker) httpapi.Cluster {
 }
 
 func (b *Broker) view(ctx context.Context) (cluster httpapi.Cluster, err error) {
-	err = b.get(ctx, "/api/cluster", func(body io.Reader) error { return json.NewDecoder(body).Decode(&cluster) })
+	err = b.get(ctx, "/api/cluster", &cluster)
 	return cluster, err
 }
 

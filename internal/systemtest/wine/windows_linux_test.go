@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 )
@@ -20,29 +19,6 @@ const (
 	server    = "/usr/lib/wine/wineserver"
 	libraries = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows"
 )
-
-// install installs Wine if it is missing. It returns "" on success, or else the reason why Wine can't
-// be installed.
-func install(t *testing.T) (lacks string) {
-	t.Helper()
-	if runtime.GOARCH != "amd64" {
-		return "the Windows build is tested only on amd64"
-	}
-	if _, err := os.Stat(program); err == nil {
-		return ""
-	}
-	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
-		return "there is no " + program + ", and installing it needs root on Debian (apt-get install wine64)"
-	}
-	for _, args := range [][]string{{"update", "-qq"}, {"install", "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0", "wine64"}} {
-		cmd := exec.CommandContext(t.Context(), "apt-get", args...)
-		cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "apt-get " + args[0] + ": " + err.Error() + "\n" + string(out)
-		}
-	}
-	return ""
-}
 
 // windows is a Wine environment with the program and a data directory.
 type windows struct {

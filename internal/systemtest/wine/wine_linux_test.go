@@ -4,22 +4,24 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/mirrormq/mirrormq/internal/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	systemtest.Suite(t)
-	if lacks := install(t); lacks != "" {
-		systemtest.Impossible(t, lacks)
+	if runtime.GOARCH != "amd64" {
+		systemtest.Impossible(t, "the Windows build is tested only on amd64")
 	}
+	systemtest.InstallDebian(t, []string{"wine64"})
 	w := newWindows(t)
 	if said := w.run(t, "", "version"); !strings.HasSuffix(strings.TrimSpace(said), " windows/amd64") {
 		t.Errorf("the command 'version' printed %q, want windows/amd64 at the end", said)
@@ -52,63 +54,37 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 
 // broker is a running `mirrormq serve` process.
 type broker struct {
-	cmd *exec.Cmd
+	*launch.Process
 	url string
 }
 
+var ready = regexp.MustCompile(`broker is ready.* amqp=(\S+) `)
+
 func (w *windows) serve(t *testing.T) *broker {
 	t.Helper()
-	log := &output{ready: make(chan string, 1)}
-	b := &broker{cmd: w.command("serve", "--data", w.dataThere(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0")}
-	b.cmd.Stderr = log
-	if err := b.cmd.Start(); err != nil {
+	command := w.command("serve", "--data", w.dataThere(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	p, err := launch.Run(command, filepath.Join(t.TempDir(), "output"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if b.cmd.ProcessState == nil {
-			_ = b.cmd.Process.Kill()
-			_ = b.cmd.Wait()
-		}
-		if t.Failed() {
-			t.Logf("the broker's log:\n%s", log.text)
+		if p.Kill(); t.Failed() {
+			t.Logf("the broker's log:\n%s", p.Tail(1<<20))
 		}
 	})
-	select {
-	case address := <-log.ready:
-		b.url = "amqp://guest:guest@" + address + "/"
-	case <-time.After(time.Minute):
-		t.Fatal("the broker is not ready within a minute")
-	}
-	return b
-}
-
-// output collects a broker's log, and reports the address from the line "broker is ready".
-type output struct {
-	text  []byte
-	found bool
-	ready chan string
-}
-
-var address = regexp.MustCompile(`broker is ready.* amqp=(\S+) `)
-
-func (o *output) Write(b []byte) (int, error) {
-	o.text = append(o.text, b...)
-	if found := address.FindSubmatch(o.text); found != nil && !o.found {
-		o.found = true
-		o.ready <- string(found[1])
-	}
-	return len(b), nil
+	wait.For(t, "the broker to be ready", func() bool { return ready.MatchString(p.Tail(1 << 20)) })
+	return &broker{p, "amqp://guest:guest@" + ready.FindStringSubmatch(p.Tail(1 << 20))[1] + "/"}
 }
 
 // interrupt sends SIGINT, which Wine delivers as Ctrl-C. It expects exit code 0, because a program
 // that doesn't handle Ctrl-C exits with an error.
 func (b *broker) interrupt(t *testing.T) {
 	t.Helper()
-	if err := b.cmd.Process.Signal(syscall.SIGINT); err != nil {
+	if err := b.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.cmd.Wait(); err != nil {
-		t.Errorf("after Ctrl-C the broker exited with %v, want exit code 0", err)
+	if <-b.Done(); !b.State().Success() {
+		t.Errorf("after Ctrl-C the broker ended with %v, want exit code 0", b.State())
 	}
 }
 
