@@ -54,12 +54,7 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	for name, mode := range map[string]proxy.Mode{"closed": proxy.Broken, "silent": proxy.Drops} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 3, func(config *Config) {
-				config.Detours = func() bool { return true }
-				if testing.Short() { // Under the race detector, the large messages delay the hellos for seconds.
-					config.Silence = patience
-				}
-			})
+			c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 			w := c.wire()
 			c.startAll()
 			b1, b2 := c.live["b1"], c.live["b2"]
@@ -79,12 +74,12 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 			b3, before, downs := c.live["b3"], b2.count("message", "b1"), b1.count("down", "b2")
 			broken2, broken3 := b1.count("broken", "b2"), b1.count("broken", "b3")
 			for k := range 50 {
-				b1.sendAll(t, []string{"b2", "b3"}, fmt.Appendf(nil, "%d ", k), large)
+				b1.sendAll(t, Gateway, []string{"b2", "b3"}, fmt.Appendf(nil, "%d ", k), large)
 			}
 			b1.awaitArrival(t, b2, before+50, broken2)
 			b1.awaitArrival(t, b3, 50, broken3)
 			broken1 := b2.count("broken", "b1")
-			b2.sendAll(t, []string{"b1"}, []byte("back"))
+			b2.sendAll(t, Gateway, []string{"b1"}, []byte("back"))
 			b2.awaitArrival(t, b1, 1, broken1)
 			if got := b1.count("down", "b2"); got != downs || b1.b.Heard("b2").Before(cut) {
 				t.Errorf("PeerDown calls for b2 went from %d to %d, and b2 was last heard %v after the cut; want no new call, and b2 heard since the cut", downs, got, b1.b.Heard("b2").Sub(cut))
@@ -95,18 +90,18 @@ func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 			b2.awaitDirect(t, "b1")
 			c.awaitMesh()
 			arrived, broken2 := b2.count("message", "b1"), b1.count("broken", "b2")
-			b1.sendAll(t, []string{"b2"}, []byte("again"))
+			b1.sendAll(t, Gateway, []string{"b2"}, []byte("again"))
 			b1.awaitArrival(t, b2, arrived+1, broken2)
 		})
 	}
 }
 
 // sendAll sends a message to several brokers. It retries each link until the link has room.
-func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
+func (r *recorder) sendAll(t testing.TB, class Class, to []string, message ...[]byte) {
 	t.Helper()
 	wait.Until(t, "room on the links", func() error {
 		var refused *SendError
-		err := r.b.SendLink(Gateway, to, message...)
+		err := r.b.SendLink(class, to, message...)
 		if err != nil && !errors.As(err, &refused) {
 			t.Fatalf("SendLink returned %v, want nil or a *SendError", err)
 		}
@@ -133,7 +128,7 @@ func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int
 		if now := r.count("broken", name); now > broken {
 			broken = now
 			for range messages - to.count("message", self) {
-				r.sendAll(t, []string{name}, []byte("again"))
+				r.sendAll(t, Gateway, []string{name}, []byte("again"))
 			}
 		}
 		if got := to.count("message", self); got < messages {

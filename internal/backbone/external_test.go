@@ -71,6 +71,7 @@ func (s *externalServer) kill() {
 func TestLinksWorkOverExternalNATS(t *testing.T) {
 	s := newExternalServer(t)
 	c := newCluster(t, 3, func(c *Config) {
+		defaultSilence(c)
 		c.NATS = "nats://broker:secret@" + s.address
 		for name := range c.Peers {
 			c.Peers[name] = ""

@@ -54,11 +54,12 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("lost")); err != nil {
 		t.Fatal(err)
 	}
+	b1.await(t, "a dead replication link", func() bool {
+		class, is := b1.b.DeadLink("b2")
+		return is && class == Replication
+	})
 	b1.awaitDown(t, "b2")
 	b2.awaitDown(t, "b1")
-	if class, is := b1.b.DeadLink("b2"); !is || class != Replication {
-		t.Errorf("DeadLink = %v, %t; want replication, true", class, is)
-	}
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
 		t.Errorf("while the replication link is dead, SendLink on the gateway link returned %v, want ErrDown", err)
 	}
@@ -91,7 +92,7 @@ func TestARouteStaysCutAfterABrokerRestarts(t *testing.T) {
 }
 
 func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
-	c := newCluster(t, 3, nil)
+	c := newCluster(t, 3, defaultSilence)
 	w := c.wire()
 	c.startAll()
 	b1, b2 := c.live["b1"], c.live["b2"]

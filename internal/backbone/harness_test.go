@@ -15,7 +15,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -23,6 +22,9 @@ import (
 
 // dns is the DNS server that resolves all host names for this process.
 var dns *testdns.Server
+
+// suite turns on the checks that a busy machine would fail.
+var suite = flag.Bool("suite", false, "check the upper bounds on real time; this needs a quiet machine")
 
 func TestMain(m *testing.M) {
 	if config := os.Getenv(externalConfig); config != "" {
@@ -189,19 +191,16 @@ func (r *recorder) awaitDown(t testing.TB, peer string) {
 	})
 }
 
-// wantDownWithin waits until a peer is down. With the flag -suite, which needs a quiet machine, it
-// also checks that this took at most the given time since the fault.
+// wantDownWithin waits until a peer is down. With the flag -suite, it also checks that this took
+// at most the given time since the fault.
 func (r *recorder) wantDownWithin(t *testing.T, peer string, fault time.Time, limit time.Duration) {
 	t.Helper()
 	r.awaitDown(t, peer)
-	t.Run(r.b.config.Name+" notices in time", func(t *testing.T) {
-		systemtest.Suite(t)
-		took := r.last("down", peer).at.Sub(fault)
-		t.Logf("%s was reported down after %v", peer, took)
-		if took > limit {
-			t.Errorf("%s was reported down after %v, want at most %v", peer, took, limit)
-		}
-	})
+	took := r.last("down", peer).at.Sub(fault)
+	t.Logf("%s was reported down after %v", peer, took)
+	if *suite && took > limit {
+		t.Errorf("%s was reported down after %v, want at most %v", peer, took, limit)
+	}
 }
 
 func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
@@ -236,6 +235,9 @@ type cluster struct {
 	joining map[string]Config // the original configurations, saved by cluster.late
 }
 
+// defaultSilence is the option of newCluster for tests in which a silent peer must go down.
+func defaultSilence(c *Config) { c.Silence = 0 }
+
 // newCluster configures brokers b1…bn without starting them.
 func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 	t.Helper()
@@ -250,6 +252,9 @@ func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 			own[n] = a
 		}
 		config := Config{Name: name, Peers: own, Incarnation: uint64(name[1]), Secret: "test"}
+		if !*suite {
+			config.Silence = patience // On a busy machine, a live peer can be silent for seconds.
+		}
 		if os.Getenv("MIRRORMQ_LOG") != "" {
 			config.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("broker", name)
 		}

@@ -2,7 +2,9 @@ package backbone
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // routeTo is a NATS route (a connection between servers) that the test opens in place of a real server.
@@ -26,25 +29,33 @@ type routeTo struct {
 	r *bufio.Reader
 }
 
-// dialRoute connects to a broker's listener for routes.
-func dialRoute(t testing.TB, b *Backbone) *routeTo {
+// dialRoute logs in at a broker's listener for routes. The id "" stands for the connection's name.
+// It retries, because the server ends a login that a busy machine has delayed.
+func dialRoute(t testing.TB, b *Backbone, id string) (r *routeTo) {
 	t.Helper()
-	conn, err := net.Dial("tcp", b.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &routeTo{t, conn, bufio.NewReader(conn)}
-	r.await("INFO")
+	wait.Until(t, "a login as a route", func() error {
+		conn, err := net.Dial("tcp", b.Addr())
+		if err != nil {
+			return err
+		}
+		r = &routeTo{t, conn, bufio.NewReader(conn)}
+		login := map[string]any{
+			"user": routeUser, "pass": routePassword(b.config.Cluster, b.config.Secret),
+			"name": cmp.Or(id, r.name()), "cluster": b.config.Cluster, "headers": true,
+		}
+		if err = errors.Join(r.await("INFO"), r.send("CONNECT", login), r.send("PING", nil), r.await("PONG")); err != nil {
+			conn.Close()
+		}
+		return err
+	})
 	return r
 }
 
 // await reads until a line begins with the given verb.
-func (r *routeTo) await(verb string) {
-	r.t.Helper()
-	for line := ""; !strings.HasPrefix(line, verb); {
-		var err error
-		if line, err = r.r.ReadString('\n'); err != nil {
-			r.t.Fatal(err)
+func (r *routeTo) await(verb string) error {
+	for {
+		if line, err := r.r.ReadString('\n'); err != nil || strings.HasPrefix(line, verb) {
+			return err
 		}
 	}
 }
@@ -53,32 +64,24 @@ func (r *routeTo) await(verb string) {
 func (r *routeTo) name() string { return r.LocalAddr().String() }
 
 // send writes a line of the protocol between servers.
-func (r *routeTo) send(verb string, content any) {
-	r.t.Helper()
+func (r *routeTo) send(verb string, content any) error {
 	text, err := json.Marshal(content)
 	if err == nil {
 		_, err = fmt.Fprintf(r, "%s %s\r\n", verb, text)
 	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
-// connect logs in as the server with the given id.
-func (r *routeTo) connect(b *Backbone, id string) {
-	r.t.Helper()
-	r.send("CONNECT", map[string]any{"user": routeUser, "pass": routePassword(b.config.Cluster, b.config.Secret), "name": id, "cluster": b.config.Cluster, "headers": true})
-	r.send("PING", nil)
-	r.await("PONG")
+	return err
 }
 
 // register asks the broker's server to register the connection as a route of the given class, to the
 // server with the given id.
 func (r *routeTo) register(b *Backbone, id string, class Class) {
 	r.t.Helper()
-	r.send("INFO", server.Info{
+	err := r.send("INFO", server.Info{
 		ID: id, Name: id, Cluster: b.config.Cluster, Headers: true, Proto: 1, Host: "127.0.0.1", Port: 1, RoutePoolSize: 1, RouteAccount: class.String(),
 	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // stoppingLogger blocks a server goroutine when that goroutine logs a chosen line about a connection.
@@ -130,15 +133,10 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	// Panic on a timeout, because a server that is blocked in the logger can't be stopped.
 	defer time.AfterFunc(patience, func() { panic("the server no longer logs the lines that this test waits for") }).Stop()
-	var routes [3]*routeTo
-	for i := range routes {
-		routes[i] = dialRoute(t, b)
-		defer routes[i].Close()
-	}
-	first, second, dead := routes[0], routes[1], routes[2]
-	first.connect(b, first.name())
-	second.connect(b, second.name())
-	dead.connect(b, id)
+	first, second, dead := dialRoute(t, b, ""), dialRoute(t, b, ""), dialRoute(t, b, id)
+	defer first.Close()
+	defer second.Close()
+	defer dead.Close()
 
 	var has, release [2]chan struct{}
 	for i := range has {

@@ -30,6 +30,7 @@ func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	t.Logf("MIRRORMQ_SEED=%d", seed)
 	x := &chaos{t: t, random: rand.New(rand.NewPCG(seed, 1)), ledger: newLedger()}
 	x.cluster = newCluster(t, 3, func(c *Config) {
+		defaultSilence(c)
 		c.Window, c.Transit, c.MaxPayload = 1<<20, 256<<10, 64<<10
 	})
 	x.wires = x.cluster.wire()

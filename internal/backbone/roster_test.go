@@ -310,7 +310,7 @@ func TestRestartedFounderReconnectsToJoinedBrokers(t *testing.T) {
 	b3 := c.join("b3")
 	c.awaitMesh()
 	c.stop("b1")
-	b3.awaitCount(t, "down", "b1", 1)
+	b3.awaitDown(t, "b1")
 	b1 := c.start("b1")
 	c.awaitMesh()
 	if err := b1.b.SendLink(Gateway, []string{"b2", "b3"}, []byte("back")); err != nil {
