@@ -195,4 +195,8 @@ func TestAPeerBehindACutStaysDownUntilTheDetourIsInUse(t *testing.T) {
 	if downs, ups, relay := r.count("down", "b2"), r.count("up", "b2"), b.Detour("b2"); downs != 1 || ups != 2 || relay != "b3" {
 		t.Errorf("b2 went down %d times, came up %d times and has the relay %q; want 1, 2 and b3", downs, ups, relay)
 	}
+	m.remove("b3")
+	if m.handle(hello, cut.Add(time.Second)); b.detours.has(1) {
+		t.Error("a removed broker is the relay again, want no detour")
+	}
 }

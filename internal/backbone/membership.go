@@ -150,6 +150,9 @@ func (m *membership) handle(e event, now time.Time) {
 	p := &m.peers[e.peer]
 	switch e.kind {
 	case eventHello:
+		if e.via != noDetour && !r.has(e.via) {
+			return // A removed broker may still forward hellos, but it must not become the relay.
+		}
 		if m.path(e.peer).hello(now, e.via, e.direct); e.via != noDetour {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 			if !p.up && !m.b.detours.has(e.peer) {
