@@ -3,6 +3,7 @@ package limits
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -47,6 +48,9 @@ func newCage(t *testing.T, bytes int64) *cage {
 // on open files. If that parameter is 0, the program inherits this process's limit.
 func (c *cage) enter(files int) []string {
 	enter := `exec "$@"`
+	if _, err := exec.LookPath("setpriv"); err == nil {
+		enter = `exec setpriv --pdeathsig KILL "$@"` // The program must not outlive an interrupted test.
+	}
 	if files > 0 {
 		enter = fmt.Sprintf("ulimit -n %d && %s", files, enter)
 	}
