@@ -63,8 +63,12 @@ func checkReleasedFlag(t *testing.T, path string, command *cli.Command, words []
 }
 
 func TestReleasedCommandsOfRabbitmqctlStillExist(t *testing.T) {
-	for _, tool := range []string{"rabbitmqctl", "rabbitmq-diagnostics"} {
-		for _, line := range releasedLines(t, "released-rabbitmqctl.txt") {
+	for _, line := range releasedLines(t, "released-rabbitmqctl.txt") {
+		tools := []string{"rabbitmqctl", "rabbitmq-diagnostics"}
+		if tool, rest, _ := strings.Cut(line, " "); strings.HasPrefix(tool, "rabbitmq-") {
+			tools, line = []string{tool}, rest
+		}
+		for _, tool := range tools {
 			// With --help the tool checks the command and its flags, and contacts no broker.
 			if r := clitest.Run(t, "", strings.Fields(tool+" "+line+" --help")...); r.Code != exit.OK {
 				t.Errorf("%s %s: got exit code %d, want 0 as released: %s", tool, line, r.Code, r.Stderr)
