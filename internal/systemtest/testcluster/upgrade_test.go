@@ -16,6 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 var released = flag.String("released", "", "commit of the release to upgrade from")
@@ -41,7 +42,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.upgrade(one, today)
 	}
 	r.changeQueues()
-	r.putShovel(b[0], "mixed") // The shovel must be stored without an owner: an op with an owner would stop the old release.
+	r.putShovel(b[0], "mixed")
 	for _, leader := range b {
 		r.lead(leader)
 		r.changeQueues()
@@ -51,9 +52,9 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		t.Errorf("the format level is %d, want %d until %s is upgraded", level, before, b[2].Name)
 	}
 	r.upgrade(b[2], today)
-	r.until("the brokers write newer formats", func() bool { return r.formatLevel(b[0]) > before })
+	r.until("the brokers write this release's formats", func() bool { return r.formatLevel(b[0]) == topology.FormatLevel })
 	r.changeQueues()
-	r.startShovels(b[1], "mixed", "old")
+	r.awaitShovels(b[1], before >= topology.LinkLevel, "mixed", "old")
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
@@ -62,7 +63,13 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		return nil
 	}))
 	r.play(Killed, r.leader(), time.Second)
-	r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
+	if before < topology.FormatLevel {
+		r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
+	} else { // The level has stayed, so the old release must still read all data.
+		r.upgrade(b[0], old)
+		r.lead(b[0])
+		r.changeQueues()
+	}
 	r.judge()
 }
 
@@ -73,9 +80,9 @@ func (r *run) putShovel(b *Broker, name string) {
 	r.must(b.api().Call(r.ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, value, nil))
 }
 
-// startShovels expects each of the named shovels to be stopped, and to run once an administrator
-// has restarted it. The names must be sorted.
-func (r *run) startShovels(b *Broker, names ...string) {
+// awaitShovels waits until the named shovels run. A shovel that was stored without an owner must stay
+// stopped until an administrator restarts it. The names must be sorted.
+func (r *run) awaitShovels(b *Broker, owned bool, names ...string) {
 	r.t.Helper()
 	for i, name := range names {
 		is := func(state, reason string) bool {
@@ -83,8 +90,10 @@ func (r *run) startShovels(b *Broker, names ...string) {
 			err := b.get(r.ctx, "/api/links", &links)
 			return err == nil && len(links) == len(names) && links[i].State == state && strings.Contains(links[i].Reason, reason)
 		}
-		r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(httpapi.LinkStopped, "no owner") })
-		r.must(b.post(r.ctx, "/api/links/%2F/shovel/"+name+"/restart", nil))
+		if !owned {
+			r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(httpapi.LinkStopped, "no owner") })
+			r.must(b.post(r.ctx, "/api/links/%2F/shovel/"+name+"/restart", nil))
+		}
 		r.until("shovel "+name+" runs", func() bool { return is(httpapi.LinkRunning, "") })
 	}
 }
