@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
-)
 
-// patience is the timeout for a broker's background work.
-const patience = time.Minute
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
 
 // secret is the cluster secret, which all brokers of a cluster share.
 const secret = "the secret of this test"
@@ -37,9 +37,7 @@ func connect(t *testing.T, address, vhost string) *amqp091.Channel {
 func connectAs(t *testing.T, address, vhost, name, password string) *amqp091.Channel {
 	t.Helper()
 	connection, err := dial(address, vhost, name, password)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = connection.Close() }) // The broker may be gone.
 	return open(t, connection)
 }
@@ -47,16 +45,14 @@ func connectAs(t *testing.T, address, vhost, name, password string) *amqp091.Cha
 func open(t *testing.T, connection *amqp091.Connection) *amqp091.Channel {
 	t.Helper()
 	ch, err := connection.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return ch
 }
 
 // publish publishes a message and reports whether it was confirmed rather than nacked.
 func publish(t *testing.T, ch *amqp091.Channel, exchange, key string, p amqp091.Publishing) bool {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, exchange, key, false, false, p)
 	if err != nil {
@@ -79,49 +75,38 @@ func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	return d
 }
 
-// until polls a condition.
-func until(t *testing.T, holds func() (bool, string)) {
+func must(t *testing.T, err error) {
 	t.Helper()
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	deadline := time.After(patience)
-	for {
-		ok, what := holds()
-		if ok {
-			return
-		}
-		select {
-		case <-again.C:
-		case <-deadline:
-			t.Fatalf("timed out: %s", what)
-		}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
 // awaitReady waits until a queue has the given number of ready messages.
 func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 	t.Helper()
-	until(t, func() (bool, string) {
+	wait.Until(t, "the messages of "+queue, func() error {
 		q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
-		if err != nil {
-			t.Fatal(err)
+		if must(t, err); q.Messages != want {
+			return fmt.Errorf(systemtest.BrokenPromise+"%d messages are ready, want %d", q.Messages, want)
 		}
-		return q.Messages == want, fmt.Sprintf("queue %s has %d messages ready, want %d", queue, q.Messages, want)
+		return nil
 	})
 }
 
 // call sends an HTTP request with the function ask, and fails the test on an error.
 func call(t *testing.T, method, address, path string, body, answer any) {
 	t.Helper()
-	if err := ask(t.Context(), method, address, path, body, answer); err != nil {
-		t.Fatal(err)
-	}
+	must(t, ask(t.Context(), method, address, path, body, answer))
 }
 
-// ask calls the HTTP API as the user guest. If answer is not nil, the response is decoded into it.
+// ask calls the HTTP API as the user guest. It sends a body as JSON, unless that body is a []byte.
+// If answer is not nil, the response is decoded into it.
 func ask(ctx context.Context, method, address, path string, body, answer any) error {
 	text, err := json.Marshal(body)
-	if err != nil {
+	if raw, is := body.([]byte); is {
+		text = raw
+	} else if err != nil {
 		return err
 	}
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(text))

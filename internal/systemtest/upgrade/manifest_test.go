@@ -41,6 +41,17 @@ type manifest struct {
 	Definitions string `json:"definitions"`
 	// StoppedLinks is the number of shovels and federation links that have no owner.
 	StoppedLinks int `json:"stopped_links"`
+
+	// The data sets before MirrorMQ 0.3.0 have none of the following fields.
+	Remote       remote `json:"remote"`
+	RunningLinks int    `json:"running_links"`
+	// Migration is in progress, and brings messages along the route Migrated.
+	Migration *migration `json:"migration"`
+	Migrated  route      `json:"migrated,omitzero"`
+	// Histories lists the messages that a new queue gets from the exchange of the same name.
+	Histories []queueState `json:"histories"`
+	// Backup is set if the archive holds a backup instead of the brokers' data directories.
+	Backup bool `json:"backup,omitempty"`
 }
 
 // user returns the user of that name, or nil.
@@ -52,7 +63,7 @@ func (m *manifest) user(name string) *user {
 }
 
 const (
-	// At the time manifest.Ended + soon, all short TTLs have expired, and no long TTL has.
+	// At the time manifest.Ended + soon, all short TTLs and delays have ended, and no long ones have.
 	soon = time.Minute
 	// At the time manifest.Ended + later, all TTLs have expired and all producers are forgotten.
 	later = 60 * 24 * time.Hour
@@ -86,7 +97,11 @@ type queueState struct {
 	Messages  []message `json:"messages"`
 	// PolicyLength is the max-length that a policy sets, 0 for none.
 	PolicyLength int `json:"policy_length,omitempty"`
+	// Delayed is the number of further messages that are not due yet.
+	Delayed int `json:"delayed,omitempty"`
 }
+
+func (q *queueState) retries() bool { return q.Arguments["x-delayed-retry-type"] != nil }
 
 func (q *queueState) isQuorum() bool { return q.Arguments["x-queue-type"] == "quorum" }
 
@@ -123,6 +138,8 @@ type message struct {
 	Redelivered string `json:"redelivered"`
 	// Returns is how often the message was requeued in a quorum queue.
 	Returns int64 `json:"returns,omitempty"`
+	// Acquired is the header x-acquired-count, which also counts the nacks that Returns leaves out.
+	Acquired int64 `json:"acquired,omitempty"`
 }
 
 // arguments holds a declaration's arguments: strings, booleans and integers.
@@ -168,6 +185,9 @@ func described(exchange, key string, p amqp091.Publishing) message {
 		switch name {
 		case "x-delivery-count":
 			m.Returns, _ = value.(int64)
+		case "x-acquired-count":
+			m.Acquired, _ = value.(int64)
+		case "x-received-from": // A federation link adds it, with an id that only the remote broker knows.
 		case "x-death":
 			m.Properties["header "+name] = inWords(withoutTimes(value))
 		default:

@@ -19,8 +19,10 @@ type queue struct {
 	// letters is the queue that receives this queue's dead letters, or nil.
 	letters  *queue
 	messages []*stored
+	// delayed holds the messages that are not due yet, in the order of their times.
+	delayed []*stored
 	// The flag consumed is set if the queue has delivered a message. The flag expiring is set if TTLs
-	// will remove messages from the queue or add dead letters to it.
+	// or delays will change the queue's messages.
 	consumed, expiring bool
 }
 
@@ -30,6 +32,8 @@ type stored struct {
 	exchange, key string
 	redelivered   bool
 	returns       int64
+	acquired      int64
+	due           time.Time // of a delayed message
 	held          bool      // delivered and not acked
 	holder        int       // the broker of the consumer that holds the message
 	expires       time.Time // zero for never
@@ -105,8 +109,17 @@ func (q *queue) die(i int, reason string, now time.Time) {
 	q.letters.put(&m, now)
 }
 
-// expire dead-letters the messages that have expired at the time now.
+// delay adds a message that becomes ready at the time due.
+func (q *queue) delay(m *stored, due time.Time) {
+	m.due, q.expiring, q.delayed = due, true, append(q.delayed, m)
+	slices.SortStableFunc(q.delayed, func(a, b *stored) int { return a.due.Compare(b.due) })
+}
+
+// expire makes the messages ready that are due at the time now, and dead-letters the expired ones.
 func (q *queue) expire(now time.Time) {
+	for ; len(q.delayed) > 0 && !now.Before(q.delayed[0].due); q.delayed = q.delayed[1:] {
+		q.put(q.delayed[0], now)
+	}
 	for len(q.messages) > 0 && !q.messages[0].expires.IsZero() && !now.Before(q.messages[0].expires) {
 		q.die(0, "expired", now)
 	}
@@ -116,9 +129,10 @@ func (q *queue) expire(now time.Time) {
 // stop cleanly. In that case they don't know which messages the consumers held.
 func (q *queue) state(killed bool) queueState {
 	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}
+	state.Delayed = len(q.delayed)
 	for _, m := range q.messages {
 		one := described(m.exchange, m.key, m.Publishing)
-		one.Returns = m.returns
+		one.Returns, one.Acquired = m.returns, m.acquired
 		if m.redelivered || m.held {
 			one.Redelivered = "yes"
 		} else if killed && q.consumed {

@@ -10,14 +10,16 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // command runs a command of the released binary against the first running broker.
 func (w *writer) command(args ...string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
-	c := exec.CommandContext(ctx, *binary, args...)
+	c := exec.CommandContext(ctx, systemtest.Binary(w.t), args...)
 	c.Env = append(os.Environ(), "MIRRORMQ_API=http://"+w.http(w.running[0]))
 	if out, err := c.CombinedOutput(); err != nil {
 		w.t.Fatalf("mirrormq %q: %v\n%s", args, err, out)
@@ -28,10 +30,18 @@ func (w *writer) command(args ...string) {
 func (w *writer) moved(name string) {
 	q := w.declare("/", name, arguments{}, nil)
 	w.publishSome(q, 4)
-	var at struct{ Group int }
-	call(w.t, "GET", w.http(w.running[0]), "/api/queues/%2F/"+name, nil, &at)
-	w.command("move", "queue", name, fmt.Sprint(at.Group%2+1))
+	w.move(q)
 	w.publishSome(q, 1)
+}
+
+// move relocates a queue, except before a backup: relocations in both directions hold that up.
+func (w *writer) move(q *queue) {
+	if w.manifest.Backup {
+		return
+	}
+	var at struct{ Group int }
+	call(w.t, "GET", w.http(w.running[0]), "/api/queues/%2F/"+q.name, nil, &at)
+	w.command("move", "queue", q.name, fmt.Sprint(at.Group%2+1))
 }
 
 // restored declares and fills a queue, deletes it, and restores it from a backup.
@@ -46,23 +56,26 @@ func (w *writer) restored(name string) {
 func (w *writer) freeAddress() string {
 	w.t.Helper()
 	addresses, err := freeport.Addresses(1)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	return addresses[0]
+}
+
+// launch starts one broker of the release.
+func (w *writer) launch(config launch.Config) *launch.Broker {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
+	defer cancel()
+	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: systemtest.Binary(w.t)}, config)
+	must(w.t, err)
+	return b
 }
 
 // join starts a broker that joins the cluster at a backbone address.
 func (w *writer) join(name, backbone string) *launch.Broker {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
-	defer cancel()
-	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: *binary}, launch.Config{
+	b := w.launch(launch.Config{
 		Dir: w.t.TempDir(), Args: []string{"--name", name, "--join", backbone, "--backbone", w.freeAddress(), "--cluster-secret", secret},
 	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
 	w.t.Cleanup(b.Kill)
 	w.command("set", "copies", "2") // There are 2 copies already. The command only waits until the groups have moved.
 	return b

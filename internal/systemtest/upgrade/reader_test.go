@@ -74,9 +74,7 @@ func (r *reader) channel(broker int, vhost string) *amqp091.Channel {
 func (r *reader) confirming(broker int, vhost string) *amqp091.Channel {
 	r.t.Helper()
 	ch := r.channel(broker, vhost)
-	if err := ch.Confirm(false); err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, ch.Confirm(false))
 	return ch
 }
 
@@ -117,8 +115,11 @@ func (r *reader) read(broker int, q *queueState) {
 			r.t.Errorf("queue %s in %s, read through broker %d: message %d is\n%s\nwant\n%s", q.Name, q.Vhost, broker+1, i+1, a, b)
 		}
 		want.Redelivered = "yes"
-		if q.isQuorum() {
+		if q.isQuorum() || q.retries() {
 			want.Returns++
+		}
+		if q.retries() {
+			want.Acquired++
 		}
 	}
 	if d, found, err := ch.Get(q.Name, false); found || err != nil {
@@ -132,9 +133,7 @@ func (r *reader) read(broker int, q *queueState) {
 func asText(t *testing.T, m message) string {
 	t.Helper()
 	text, err := json.MarshalIndent(m, "", "  ")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(text)
 }
 
@@ -259,6 +258,11 @@ func (r *reader) use() {
 			q.Messages = slices.Insert(q.Messages, place, described("", q.Name, p))
 		case q.Arguments["x-delivery-limit"] != nil:
 			r.giveBackTooOften(q)
+		case q.retries():
+			r.pause(q)
+		case q.Arguments["x-group-header"] != nil:
+			r.holdKey(q)
+			continue
 		case q.Arguments["x-single-active-consumer"] == true:
 			r.takeTurns(q)
 			continue
@@ -279,9 +283,7 @@ func (r *reader) giveBackTooOften(q *queueState) {
 		if got := delivered(d).Body; got != q.Messages[0].Body {
 			r.t.Errorf("queue %s has %q first, want %q", q.Name, got, q.Messages[0].Body)
 		}
-		if err := d.Nack(false, true); err != nil {
-			r.t.Fatal(err)
-		}
+		must(r.t, d.Nack(false, true))
 	}
 	q.Messages = q.Messages[1:]
 }
@@ -292,13 +294,9 @@ func (r *reader) takeTurns(q *queueState) {
 	r.t.Helper()
 	first, second := r.channel(0, q.Vhost), r.channel(len(r.amqp)-1, q.Vhost)
 	active, err := first.Consume(q.Name, "first", false, false, false, false, nil)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	waiting, err := second.Consume(q.Name, "second", false, false, false, false, nil)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	for range q.Messages {
 		<-active
 	}

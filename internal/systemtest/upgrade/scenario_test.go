@@ -44,22 +44,24 @@ func (w *writer) fill(life string) {
 	w.policies(life)
 	w.moved(life + ".moved")
 	w.restored(life + ".restored")
-	w.expirations(life)
-}
-
-// fillSmall is like fill, but uses only the features that format level 2 has changed, and the
-// parameters of links.
-func (w *writer) fillSmall(life string) {
-	w.t.Helper()
-	w.deadLetters(life)
-	w.furtherKeys(life)
-	w.users(life)
-	w.settings(life)
-	w.links(life)
-	w.moved(life + ".moved")
 	w.set("/api/policies/%2F/"+life+"-unlimited", object{
 		"pattern": "^nothing$", "apply-to": "queues", "definition": object{"delivery-limit": -1, "target-group-size": 3},
 	})
+	w.keys(life)
+	w.orderKeys(life + ".ordered")
+	w.history(life + ".history")
+	w.hashes(life)
+	w.links(life)
+	w.migrate(life)
+	delayed, retried := w.delays(life+".long", longTTL)
+	w.move(delayed)
+	w.move(retried)
+	// These come last, because no short TTL or delay may end before the brokers exit.
+	w.outlived = time.Now().Add(shortTTL * time.Millisecond)
+	w.delays(life+".short", shortTTL)
+	if !w.manifest.Backup { // A restore restarts the rest of a TTL.
+		w.expirations(life)
+	}
 }
 
 // goOn uses the objects that an earlier run created.
@@ -87,12 +89,18 @@ func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue
 	return q
 }
 
+// send publishes one message, and expects a confirm.
+func (w *writer) send(vhost, exchange, key string, p amqp091.Publishing) {
+	w.t.Helper()
+	if !publish(w.t, w.channel(vhost), exchange, key, p) {
+		w.t.Fatalf("publish to %q with the key %q was nacked, want a confirm", exchange, key)
+	}
+}
+
 // publish publishes one message, and adds it to the model of each of the given queues.
 func (w *writer) publish(exchange, key string, p amqp091.Publishing, to ...*queue) {
 	w.t.Helper()
-	if !publish(w.t, w.channel(to[0].vhost), exchange, key, p) {
-		w.t.Fatalf("publish to %q with the key %q was nacked, want a confirm", exchange, key)
-	}
+	w.send(to[0].vhost, exchange, key, p)
 	now := time.Now()
 	for _, q := range to {
 		q.put(&stored{Publishing: p, exchange: exchange, key: key}, now)
@@ -111,19 +119,13 @@ func (w *writer) publishSome(q *queue, n int) {
 func (w *writer) ack(q *queue, n int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
-	if err := ch.Tx(); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, ch.Tx())
 	var last amqp091.Delivery
 	for range n {
 		last = get(w.t, ch, q.name)
 	}
-	if err := last.Ack(true); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := ch.TxCommit(); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, last.Ack(true))
+	must(w.t, ch.TxCommit())
 	q.messages, q.consumed = q.messages[n:], true
 }
 
@@ -140,13 +142,9 @@ func (w *writer) hold(q *queue, n int) {
 	ch := connect(w.t, fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[holder].Config.AMQPPort), q.vhost)
 	var held []amqp091.Delivery
 	held = append(held, get(w.t, ch, q.name))
-	if err := ch.Qos(n-1, 0, false); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, ch.Qos(n-1, 0, false))
 	deliveries, err := ch.Consume(q.name, "", false, false, false, false, nil)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	for range n - 1 {
 		held = append(held, <-deliveries)
 	}
@@ -220,9 +218,7 @@ func (w *writer) reject(q *queue, reason string, n int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
 	for range n {
-		if err := get(w.t, ch, q.name).Reject(false); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, get(w.t, ch, q.name).Reject(false))
 		q.die(0, reason, time.Now())
 	}
 	q.consumed = true
@@ -234,9 +230,7 @@ func (w *writer) giveBack(q *queue, times int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
 	for range times {
-		if err := get(w.t, ch, q.name).Nack(false, true); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, get(w.t, ch, q.name).Nack(false, true))
 	}
 	q.consumed = true
 }
@@ -278,9 +272,7 @@ func (p producer) connect(t *testing.T, m *manifest, address string) *amqp091.Ch
 	t.Helper()
 	u := m.user(cmp.Or(p.User, "guest"))
 	ch := connectAs(t, address, p.Vhost, u.Name, u.Password)
-	if err := ch.Confirm(false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, ch.Confirm(false))
 	return ch
 }
 
@@ -326,9 +318,7 @@ func (w *writer) routes(life string) {
 		{Name: name("headers"), Kind: "headers", Arguments: arguments{}},
 	} {
 		x.Vhost = "/"
-		if err := ch.ExchangeDeclare(x.Name, x.Kind, true, false, x.Internal, false, x.Arguments.table()); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, ch.ExchangeDeclare(x.Name, x.Kind, true, false, x.Internal, false, x.Arguments.table()))
 		w.manifest.Exchanges = append(w.manifest.Exchanges, x)
 	}
 	for _, bound := range []struct {
@@ -341,13 +331,9 @@ func (w *writer) routes(life string) {
 		{a, "headers", "", amqp091.Table{"x-match": "all", "colour": "red", "size": "big"}},
 		{b, "headers", "", amqp091.Table{"x-match": "any", "colour": "blue", "size": "big", "n": int32(1)}},
 	} {
-		if err := ch.QueueBind(bound.queue.name, bound.key, name(bound.exchange), false, bound.arguments); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, ch.QueueBind(bound.queue.name, bound.key, name(bound.exchange), false, bound.arguments))
 	}
-	if err := ch.ExchangeBind(name("topic"), "onward.red", name("direct"), false, nil); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, ch.ExchangeBind(name("topic"), "onward.red", name("direct"), false, nil))
 	red, big := map[string]string{"colour": "red"}, map[string]string{"size": "big", "colour": "red"}
 	for _, r := range []struct {
 		exchange, key string
@@ -428,10 +414,8 @@ func (w *writer) users(life string) {
 	w.publishSome(w.declare(vhost, life+".orders", arguments{}, nil), 2)
 }
 
-// expirations publishes messages with a TTL. It must run last, because none of these
-// messages may expire before the brokers exit.
+// expirations publishes messages with a TTL.
 func (w *writer) expirations(life string) {
-	w.outlived = time.Now().Add(shortTTL * time.Millisecond)
 	for _, ttl := range []struct {
 		name string
 		ms   int

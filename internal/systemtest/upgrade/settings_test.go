@@ -4,7 +4,6 @@ import (
 	"crypto/md5"
 	"crypto/sha512"
 	"errors"
-	"fmt"
 	"hash"
 	"net/http"
 	"net/url"
@@ -12,10 +11,11 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // object is a JSON object.
@@ -69,44 +69,12 @@ func (w *writer) settings(life string) {
 	w.manifest.FullVhosts = append(w.manifest.FullVhosts, life+"/shop")
 
 	w.set("/api/topic-permissions/"+vhost+"/"+name, object{"exchange": "amq.topic", "write": `^{username}\.`, "read": "^news"})
-	w.set("/api/parameters/federation-upstream/"+vhost+"/upstream", object{"value": object{"uri": "amqp://127.0.0.1:1", "expires": 60_000}})
+	w.set("/api/parameters/federation-upstream/"+vhost+"/upstream", object{"value": object{"uri": "amqp://" + w.manifest.Remote.AMQP, "expires": 60_000}})
 	w.set("/api/global-parameters/"+life, object{"value": []any{"ä", 1, true}})
 	w.set("/api/vhosts/"+life+"-typed", object{"description": "has quorum queues", "tags": []string{"a", "b"}, "default_queue_type": "quorum"})
 	all := permission{".*", ".*", ".*"}
 	call(w.t, "PUT", w.http(w.running[0]), "/api/permissions/"+life+"-typed/guest", all, nil)
 	w.manifest.user("guest").Permissions[life+"-typed"] = all
-}
-
-// links stores a shovel, and federates an exchange from the upstream of writer.settings. A release
-// below format level 3 records no owner for a link, so later releases must not run these links. If
-// the shovel ran by mistake, it would empty its source queue.
-func (w *writer) links(life string) {
-	from, to := w.declare("/", life+".shovel.from", arguments{}, nil), w.declare("/", life+".shovel.to", arguments{}, nil)
-	w.publishSome(from, 2)
-	w.set("/api/parameters/shovel/%2F/"+life, object{"value": object{
-		"src-uri": "amqp://", "src-queue": from.name, "dest-uri": "amqp://", "dest-queue": to.name,
-	}})
-	w.set("/api/policies/"+url.PathEscape(life+"/shop")+"/federated", object{
-		"pattern": `^amq\.topic$`, "apply-to": "exchanges", "definition": object{"federation-upstream-set": "all"},
-	})
-	w.manifest.StoppedLinks += 2
-}
-
-// compareLinks checks that the links of an earlier release wait for an owner.
-func (r *reader) compareLinks() {
-	r.t.Helper()
-	until(r.t, func() (bool, string) { // The format level rises soon after the start.
-		var links []struct{ State, Reason string }
-		call(r.t, "GET", r.http[0], "/api/links", nil, &links)
-		waiting := 0
-		for _, l := range links {
-			if l.State == "stopped" && strings.Contains(l.Reason, "no owner") {
-				waiting++
-			}
-		}
-		want := r.manifest.StoppedLinks
-		return len(links) == want && waiting == want, fmt.Sprintf("the links are %+v, want %d stopped links without an owner", links, want)
-	})
 }
 
 // importedUsers imports users whose passwords are hashed with RabbitMQ's other algorithms, MD5 and
@@ -135,17 +103,15 @@ func writeFile(t *testing.T, text string) string {
 		return ""
 	}
 	path := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
 // deleteDefined deletes the queue that the definitions file created. The queue reappears if a
 // broker forgets that it has applied the file.
 func (w *writer) deleteDefined() {
-	until(w.t, func() (bool, string) {
-		return ask(w.t.Context(), "DELETE", w.http(0), "/api/queues/%2F/defined", nil, nil) == nil, "the definitions file has not created its queue"
+	wait.Until(w.t, "the queue of the definitions file", func() error {
+		return ask(w.t.Context(), "DELETE", w.http(0), "/api/queues/%2F/defined", nil, nil)
 	})
 	w.manifest.Gone = append(w.manifest.Gone, "defined")
 }
@@ -154,11 +120,9 @@ func (w *writer) deleteDefined() {
 // cookie itself expires too soon to be kept in a data set.
 func signIn(t *testing.T, address string) string {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: wait.Patience}
 	response, err := client.PostForm("http://"+address+"/api/login", url.Values{"username": {"guest"}, "password": {"guest"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer response.Body.Close()
 	for _, cookie := range response.Cookies() {
 		if sum := regexp.MustCompile("[0-9a-f]{8}").FindString(cookie.Name); sum != "" {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
@@ -25,13 +26,9 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 		t.Run(strings.TrimPrefix(name, "testdata/"), func(t *testing.T) {
 			t.Parallel()
 			m, err := readManifest(path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			dir := t.TempDir()
-			if err := unpack(name+".tar.gz", dir); err != nil {
-				t.Fatal(err)
-			}
+			must(t, unpack(name+".tar.gz", dir))
 			openTwice(t, dir, m)
 		})
 	}
@@ -40,13 +37,18 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 // openTwice opens a data set with the current version of the broker, uses it, and opens it again. The
 // second time, the data set also holds data that the current version wrote.
 func openTwice(t *testing.T, dir string, m *manifest) {
+	serveRemote(t, dir, m)
 	c, stop := serve(t, dir, m, m.Ended.Add(soon))
 	r := newReader(t, m, c)
+	if m.Backup {
+		restore(t, c, dir)
+		r.adoptLinks()
+	}
 	r.compare()
 	r.declareAgain()
 	r.logIn()
 	r.compareSettings()
-	r.compareLinks()
+	r.subscribe()
 	r.retry()
 	r.follow()
 	stop()
@@ -61,22 +63,40 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.logIn()
 	r.compareSettings()
 	r.use()
+	r.purgeDelayed()
+	r.useLinks()
 	stop()
 }
 
-// serve starts a data set's brokers with their clocks set to the given time. With the real time,
-// the test could not predict which messages and producers have expired.
-func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop func()) {
+// backupName is the name of the backup file in an archive.
+const backupName = "backup"
+
+func restore(t *testing.T, c cluster, dir string) {
 	t.Helper()
-	began := time.Now()
-	var out io.Writer = io.Discard
+	backup, err := os.ReadFile(filepath.Join(dir, backupName))
+	must(t, err)
+	call(t, "POST", c.http[0], "/api/restore", backup, nil)
+}
+
+// configOf configures a broker whose clock starts at the given time. With the real time, the test
+// could not predict which messages are due, and which messages, keys and producers have expired.
+func configOf(dir, name string, at time.Time) broker.Config {
+	began, out := time.Now(), io.Discard
 	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
 		out = os.Stderr
 	}
-	addresses, err := freeport.Addresses(len(m.Brokers))
-	if err != nil {
-		t.Fatal(err)
+	return broker.Config{
+		Name: name, Data: filepath.Join(dir, name), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", DiskFreeLimit: 1, Fsync: "never",
+		Clock:  func() time.Time { return at.Add(time.Since(began)) },
+		Logger: slog.New(slog.NewTextHandler(out, nil)).With("broker", name),
 	}
+}
+
+// serve starts a data set's brokers with their clocks set to the given time.
+func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop func()) {
+	t.Helper()
+	addresses, err := freeport.Addresses(len(m.Brokers))
+	must(t, err)
 	members := make(map[string]string)
 	if len(m.Brokers) > 1 {
 		for i, name := range m.Brokers {
@@ -87,7 +107,7 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	brokers := make([]*broker.Broker, len(m.Brokers))
 	each := func(f func(ctx context.Context, i int) error) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), wait.Patience)
 		defer cancel()
 		var all sync.WaitGroup
 		for i := range m.Brokers {
@@ -110,12 +130,9 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	}
 	t.Cleanup(stop)
 	each(func(ctx context.Context, i int) (err error) {
-		brokers[i], err = broker.Start(ctx, broker.Config{
-			Name: m.Brokers[i], Data: filepath.Join(dir, m.Brokers[i]), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0",
-			Cluster: members, ClusterSecret: secret, LoadDefinitions: definitions, DiskFreeLimit: 1, Fsync: "never",
-			Clock:  func() time.Time { return at.Add(time.Since(began)) },
-			Logger: slog.New(slog.NewTextHandler(out, nil)).With("broker", m.Brokers[i]),
-		})
+		c := configOf(dir, m.Brokers[i], at)
+		c.Cluster, c.ClusterSecret, c.LoadDefinitions = members, secret, definitions
+		brokers[i], err = broker.Start(ctx, c)
 		return err
 	})
 	if t.Failed() {

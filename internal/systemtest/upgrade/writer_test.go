@@ -15,21 +15,23 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-var (
-	binary  = flag.String("binary", "", "write data sets with this mirrormq")
-	release = flag.String("release", "", "name of the data sets: the release's version or commit")
-)
+var release = flag.String("release", "", "write data sets with $MIRRORMQ, and name them by this version or commit")
 
 // maxArchive bounds the size of an archive in the repository.
 const maxArchive = 400 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
-	if *binary == "" {
+	if *release == "" {
 		t.Skip("skipped: run it for a release with make released BINARY=path RELEASE=name")
 	}
-	if *release == "" || !filepath.IsLocal(*release) {
+	if os.Getenv("MIRRORMQ") == "" {
+		t.Fatal("MIRRORMQ is empty, want the path of the release's binary")
+	}
+	if !filepath.IsLocal(*release) {
 		t.Fatalf("-release %q is not a valid directory name", *release)
 	}
 	t.Run("alone", func(t *testing.T) {
@@ -79,15 +81,16 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.killWithDeadLetters()
 		w.keep("grown", true)
 	})
-	t.Run("small", func(t *testing.T) {
+	t.Run("backup", func(t *testing.T) {
 		w := newWriter(t, 1)
-		w.fillSmall("first")
-		w.stop(0) // The data written so far ends up in checkpoints. The data written next stays in the log.
-		w.start()
-		w.fillSmall("second")
+		w.manifest.Backup = true
+		w.fill("first")
 		w.agree()
+		w.command("backup", filepath.Join(w.dir, backupName))
 		w.kill()
-		w.keep("small", true)
+		m := &w.manifest // A backup has none of the following.
+		m.Producers, m.Migration, m.Migrated, m.SessionKey, m.Definitions = nil, nil, route{}, "", ""
+		w.keep("backup", true) // Like a killed broker, a backup does not know which messages the consumers hold.
 	})
 }
 
@@ -96,6 +99,7 @@ type writer struct {
 	t        *testing.T
 	dir      string
 	brokers  *launch.Cluster
+	remote   *launch.Broker
 	running  []int
 	turn     int
 	channels map[string]*amqp091.Channel // by broker and vhost, in confirm mode
@@ -109,15 +113,15 @@ type writer struct {
 
 func newWriter(t *testing.T, brokers int) *writer {
 	w := &writer{t: t, dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	w.manifest.Definitions = definitions
 	config := launch.Config{Dir: w.dir, Args: []string{"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions)}}
+	w.startRemote()
+	t.Cleanup(func() { w.remote.Kill() })
 	var err error
-	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: *binary}, config, brokers)
-	if err != nil {
-		t.Fatal(err)
-	}
+	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: systemtest.Binary(t)}, config, brokers)
+	must(t, err)
 	t.Cleanup(func() { w.brokers.Kill() })
 	for i := range brokers {
 		w.running = append(w.running, i)
@@ -131,13 +135,11 @@ func newWriter(t *testing.T, brokers int) *writer {
 // start restarts the brokers that are down.
 func (w *writer) start() {
 	w.t.Helper()
-	if err := w.startAgain(); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, w.startAgain())
 }
 
 func (w *writer) startAgain() error {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
 	errs := make([]error, len(w.brokers.Brokers))
 	var starting sync.WaitGroup
@@ -166,7 +168,7 @@ func (w *writer) startAgain() error {
 func (w *writer) stop(brokers ...int) {
 	w.t.Helper()
 	w.agree()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
 	defer cancel()
 	var stopping sync.WaitGroup
 	for _, i := range brokers {
@@ -204,18 +206,13 @@ func (w *writer) replace(i int) {
 	w.t.Helper()
 	b := w.brokers.Brokers[i]
 	w.stop(i)
-	if err := os.RemoveAll(b.Config.DataDir()); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, os.RemoveAll(b.Config.DataDir()))
 	started := make(chan error, 1)
 	go func() { started <- w.startAgain() }()
-	until(w.t, func() (bool, string) { // The request fails until the other brokers have noticed the loss of data.
-		err := ask(w.t.Context(), "POST", w.http(0), "/api/cluster/replace", map[string]string{"broker": w.manifest.Brokers[i]}, nil)
-		return err == nil, fmt.Sprint(err)
+	wait.Until(w.t, "the replacement", func() error { // The request fails until the other brokers have noticed the loss of data.
+		return ask(w.t.Context(), "POST", w.http(0), "/api/cluster/replace", map[string]string{"broker": w.manifest.Brokers[i]}, nil)
 	})
-	if err := <-started; err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, <-started)
 }
 
 func (w *writer) http(i int) string {
@@ -228,9 +225,7 @@ func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	name := fmt.Sprint(broker, vhost)
 	if w.channels[name] == nil {
 		ch := connect(w.t, fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[broker].Config.AMQPPort), vhost)
-		if err := ch.Confirm(false); err != nil {
-			w.t.Fatal(err)
-		}
+		must(w.t, ch.Confirm(false))
 		w.channels[name] = ch
 	}
 	return w.channels[name]
@@ -247,7 +242,7 @@ func (w *writer) channel(vhost string) *amqp091.Channel {
 // may still be in its old queue.
 func (w *writer) agree() {
 	w.t.Helper()
-	until(w.t, func() (bool, string) {
+	wait.Until(w.t, "the model's counts", func() error {
 		var counted []struct {
 			Vhost    string `json:"vhost"`
 			Name     string `json:"name"`
@@ -257,11 +252,11 @@ func (w *writer) agree() {
 		for _, c := range counted {
 			for _, q := range w.queues {
 				if q.vhost == c.Vhost && q.name == c.Name && !q.expiring && len(q.messages) != c.Messages {
-					return false, fmt.Sprintf("queue %s has %d messages, want %d", q.name, c.Messages, len(q.messages))
+					return fmt.Errorf("queue %s has %d messages, want %d", q.name, c.Messages, len(q.messages))
 				}
 			}
 		}
-		return true, ""
+		return nil
 	})
 }
 
@@ -276,19 +271,20 @@ func (w *writer) keep(name string, killed bool) {
 	w.manifest.Queues, w.manifest.Later = w.expected(killed)
 
 	data := w.t.TempDir()
-	for i, b := range w.brokers.Brokers {
-		if err := os.CopyFS(filepath.Join(data, w.manifest.Brokers[i]), os.DirFS(b.Config.DataDir())); err != nil {
-			w.t.Fatal(err)
+	must(w.t, w.remote.Stop(w.t.Context()))
+	must(w.t, os.CopyFS(filepath.Join(data, remoteName), os.DirFS(w.remote.Config.DataDir())))
+	w.startRemote()
+	if w.manifest.Backup {
+		must(w.t, os.Rename(filepath.Join(w.dir, backupName), filepath.Join(data, backupName)))
+	} else {
+		for i, b := range w.brokers.Brokers {
+			must(w.t, os.CopyFS(filepath.Join(data, w.manifest.Brokers[i]), os.DirFS(b.Config.DataDir())))
 		}
 	}
 	packed := filepath.Join(w.t.TempDir(), name+".tar.gz")
-	if err := pack(packed, data); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, pack(packed, data))
 	info, err := os.Stat(packed)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 	w.t.Logf("%s: %d bytes", name, info.Size())
 	if info.Size() > maxArchive {
 		w.t.Errorf("%s has %d bytes, want at most %d for the repository", name, info.Size(), maxArchive)
@@ -298,9 +294,7 @@ func (w *writer) keep(name string, killed bool) {
 		w.t.FailNow()
 	}
 	kept := filepath.Join("testdata", *release)
-	if err := os.MkdirAll(kept, 0o755); err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, os.MkdirAll(kept, 0o755))
 	archive, err := os.ReadFile(packed)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(kept, name+".tar.gz"), archive, 0o644)
@@ -308,9 +302,7 @@ func (w *writer) keep(name string, killed bool) {
 	if err == nil {
 		err = w.manifest.write(filepath.Join(kept, name+".json"))
 	}
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	must(w.t, err)
 }
 
 // expected returns the state of all queues at the time w.ended.Add(soon). Its second result holds
@@ -357,21 +349,24 @@ func (w *writer) mustHaveCheckpoints() {
 // manifest. It then restores the data directories from the copy in the given directory.
 func (w *writer) check(data string) {
 	w.t.Helper()
+	if w.manifest.Backup {
+		must(w.t, os.RemoveAll(w.brokers.Brokers[0].Config.DataDir()))
+	}
 	w.start()
 	var c cluster
 	for i, b := range w.brokers.Brokers {
 		c.amqp, c.http = append(c.amqp, fmt.Sprintf("127.0.0.1:%d", b.Config.AMQPPort)), append(c.http, w.http(i))
 	}
+	if w.manifest.Backup {
+		restore(w.t, c, data)
+	}
 	newReader(w.t, &w.manifest, c).compare()
 	w.brokers.Kill()
 	w.running = nil
 	for i, b := range w.brokers.Brokers {
-		err := os.RemoveAll(b.Config.DataDir())
-		if err == nil {
-			err = os.CopyFS(b.Config.DataDir(), os.DirFS(filepath.Join(data, w.manifest.Brokers[i])))
-		}
-		if err != nil {
-			w.t.Fatal(err)
+		if !w.manifest.Backup {
+			must(w.t, os.RemoveAll(b.Config.DataDir()))
+			must(w.t, os.CopyFS(b.Config.DataDir(), os.DirFS(filepath.Join(data, w.manifest.Brokers[i]))))
 		}
 	}
 }
