@@ -81,13 +81,16 @@ func TestARouteStaysCutAfterABrokerRestarts(t *testing.T) {
 	c.startAll()
 	w.between("b1", "b2", proxy.Broken)
 	c.live["b1"].awaitDown(t, "b2")
-	ups, upsBehindCut := c.live["b3"].count("up", "b2"), c.live["b1"].count("up", "b2")
 	c.stop("b2")
+	config := c.configs["b2"]
+	config.Incarnation++ // A hello from before the cut may still bring the old b2 up for a moment.
+	c.configs["b2"] = config
 	c.start("b2")
-	c.live["b3"].awaitCount(t, "up", "b2", ups+1)
+	sawRestart := func(name string) bool { return c.live[name].last("up", "b2").incarnation == config.Incarnation }
+	c.live["b3"].await(t, "the restarted b2", func() bool { return sawRestart("b3") })
 	c.live["b2"].awaitUp(t, "b3")
-	if n := c.live["b1"].count("up", "b2"); n != upsBehindCut {
-		t.Errorf("b1 saw b2 come up %d times, want %d", n, upsBehindCut)
+	if sawRestart("b1") {
+		t.Error("b1 saw the restarted b2 come up across the cut")
 	}
 }
 

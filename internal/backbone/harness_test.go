@@ -52,6 +52,8 @@ type happening struct {
 	peer    string
 	payload []byte
 	at      time.Time
+
+	incarnation uint64 // of a peer that came up
 }
 
 // recorder is a Handler that records its calls and lets tests wait for a condition.
@@ -130,7 +132,7 @@ func (r *recorder) PeerUp(name string, incarnation uint64) {
 	r.mu.Lock()
 	r.up[name] = incarnation
 	r.mu.Unlock()
-	r.note(happening{what: "up", peer: name})
+	r.note(happening{what: "up", peer: name, incarnation: incarnation})
 }
 
 func (r *recorder) PeerDown(name string) { r.note(happening{what: "down", peer: name}) }
