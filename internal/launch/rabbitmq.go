@@ -69,11 +69,12 @@ func (r RabbitMQ) command(c Config) (*exec.Cmd, error) {
 		plugins = "[" + strings.Join(append([]string{"rabbitmq_management"}, c.Plugins...), ",") + "]."
 		settings += fmt.Sprintf("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n", c.HTTPPort)
 	}
-	if len(c.members) > 0 {
+	// The first node starts alone, so it gets no list: RabbitMQ 4 would search for the others 30 times.
+	if len(c.members) > 0 && c.members[0].name != c.name {
 		settings += "cluster_formation.peer_discovery_backend = classic_config\n"
-	}
-	for i, m := range c.members {
-		settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i+1, rabbitNode(m.amqpPort))
+		for i, m := range c.members {
+			settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i+1, rabbitNode(m.amqpPort))
+		}
 	}
 	files := map[string]string{"enabled_plugins": plugins, "rabbitmq.conf": settings}
 	for name, text := range files {
