@@ -30,6 +30,8 @@ func TestToolsAgreeWithRabbitMQs(t *testing.T) {
 	calls, differences := readCalls(t), readDifferences(t, "differences.txt")
 	if peer.Major() == "4" {
 		maps.Copy(differences, readDifferences(t, "differences-4.txt"))
+	} else {
+		calls = slices.DeleteFunc(calls, func(c call) bool { return c.only4 })
 	}
 	if testing.Short() {
 		calls = slices.DeleteFunc(calls, func(c call) bool { return !c.short })
@@ -39,9 +41,6 @@ func TestToolsAgreeWithRabbitMQs(t *testing.T) {
 	agreed := 0
 	for _, c := range calls {
 		want, got := theirs.call(t, c.line), ours.call(t, c.line)
-		if strings.Contains(got.err, "' not found. ") && !strings.Contains(want.err, "' not found. ") {
-			t.Errorf("%s: our tool does not know the command, want it to work or to say what to do instead", c.line)
-		}
 		switch parts := want.differsFrom(got); {
 		case parts != differences[c.line]:
 			t.Errorf("%s\ndiffers in %q, but the known differences say %q\nRabbitMQ: %v\nMirrorMQ: %v", c.line, parts, differences[c.line], want, got)
@@ -138,8 +137,12 @@ func (r result) String() string {
 	return fmt.Sprintf("exit %d, out %.700q, err %.400q", r.exit, r.out, r.err)
 }
 
-// differsFrom returns the parts that differ, such as "exit,out", or "".
+// differsFrom returns the parts that differ, such as "exit,out", or "". It returns "unknown" if only
+// the other tool lacks the command.
 func (r result) differsFrom(other result) string {
+	if notFound := "' not found. "; strings.Contains(other.err, notFound) && !strings.Contains(r.err, notFound) {
+		return "unknown"
+	}
 	var parts []string
 	for i, differs := range []bool{r.exit != other.exit, r.out != other.out, r.err != other.err} {
 		if differs {

@@ -10,6 +10,7 @@ import (
 type call struct {
 	line  string
 	short bool // the short form of the test makes this call too
+	only4 bool // only RabbitMQ 4 has the command
 }
 
 // linesOf returns the lines of a file, without the empty ones.
@@ -22,7 +23,8 @@ func linesOf(t *testing.T, path string) []string {
 func readCalls(t *testing.T) (calls []call) {
 	for _, line := range linesOf(t, "calls.txt") {
 		if line, short := strings.CutPrefix(line, "* "); !strings.HasPrefix(line, "#") {
-			calls = append(calls, call{line, short})
+			line, only4 := strings.CutPrefix(line, "4 ")
+			calls = append(calls, call{line, short, only4})
 		}
 	}
 	return calls
