@@ -19,7 +19,7 @@ SEEDS ?= 300
 STEPS ?= 60000
 # make upgrade: the commit of the last release.
 export LAST_RELEASE ?= 1c9a803e
-# make released: the name of MIRRORMQ's release. SETS=small records only the small data set.
+# make released: the name of MIRRORMQ's release. SETS selects data sets, such as SETS=backup.
 RELEASE ?=
 # make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.
 KINDS ?= archives,deb,rpm,image,image-rabbitmq,sbom

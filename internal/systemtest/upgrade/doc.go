@@ -11,7 +11,7 @@
 // that it uses the new formats of that release. Then write the data sets with the released binary, and
 // commit them:
 //
-//	make released BINARY=/path/of/mirrormq RELEASE=1c9a803e
+//	make released MIRRORMQ=/path/of/mirrormq RELEASE=1c9a803e
 //
 // The manifest is derived from the publishes and confirms of the scenario's clients,
 // never from data that a broker read back. Only the choices of hash exchanges and the migration's
