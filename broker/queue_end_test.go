@@ -22,8 +22,8 @@ func deadToDead(m *amqp.QueueDeclare) {
 
 // rejectBehindFullWindow makes a client reject the message "rejected" of its exclusive queue "work".
 // The dead letter waits until reach is called, because an earlier one fills the window of its target.
-func rejectBehindFullWindow(t *testing.T, b *broker.Broker, address string) (c *bt.Raw, reach func()) {
-	c = bt.OpenChannelRaw(t, address)
+func rejectBehindFullWindow(t *testing.T, b *broker.Broker, address string) (reach func()) {
+	c := bt.OpenChannelRaw(t, address)
 	c.Declare("dead", bt.DurableQueue)
 	c.Declare("work", deadToDead)
 	target := b.Metadata().Queue("/", "dead").Group
@@ -35,7 +35,7 @@ func rejectBehindFullWindow(t *testing.T, b *broker.Broker, address string) (c *
 		c.ExpectSilence()
 		wait.For(t, "the first dead letter to be submitted", func() bool { n, _ := b.Gateways().Get(target).Pending(); return n == 1 })
 	}
-	return c, reach
+	return reach
 }
 
 // awaitDiscarded waits until a queue's group has deleted the queue, and so has ended its dead letters.
@@ -52,10 +52,9 @@ func TestDeadLettersOutliveTheirExclusiveQueue(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
-	c, reach := rejectBehindFullWindow(t, b, address)
+	reach := rejectBehindFullWindow(t, b, address)
 	work := b.Metadata().Queue("/", "work")
-	c.Send(0, &amqp.ConnectionClose{})
-	bt.Receive[*amqp.ConnectionCloseOk](c, 0)
+	bt.Must(t, frontStore(b.Metadata()).DeleteOwned(t.Context(), work.Owner))
 	next := bt.OpenChannelRaw(t, address)
 	next.Declare("work") // The name is free at once, and the new queue has no dead-letter exchange.
 	reach()
@@ -69,7 +68,7 @@ func TestDeadLettersEndWithTheirVhost(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 2)
 	_, address := serveFront(t, b)
-	_, reach := rejectBehindFullWindow(t, b, address)
+	reach := rejectBehindFullWindow(t, b, address)
 	m := b.Metadata()
 	work := m.Queue("/", "work")
 	bt.Must(t, frontStore(m).DeleteOwned(t.Context(), work.Owner))

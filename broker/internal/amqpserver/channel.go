@@ -60,6 +60,7 @@ type channel struct {
 	counts   figures.Counters
 	confirms confirms
 	tags     map[string]*consumer
+	dying    unfinishedRejections
 	// channel.deleting is the queue that the client is deleting on this channel. channel.cancelled
 	// holds the tags of the channel's consumers on that queue. These consumers get basic.cancel after
 	// the reply to queue.delete.
@@ -167,8 +168,8 @@ func (ch *channel) fail(e *amqp.Error) {
 }
 
 // release detaches the channel's consumers and requeues its unacked messages. When all groups have
-// finished that work, the callback runs, perhaps on a group's goroutine. A partly received publish is
-// kept.
+// finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
+// A partly received publish is kept.
 func (ch *channel) release(done func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()
@@ -193,7 +194,7 @@ func (ch *channel) release(done func()) {
 	for _, b := range groups {
 		b.group.CloseChannel(ch.id, wait.Done)
 	}
-	wait.Done()
+	ch.afterRejections(wait.Done)
 }
 
 // channelClose handles the client's channel.close. It sends close-ok once all unacked messages are

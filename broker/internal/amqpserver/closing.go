@@ -18,7 +18,7 @@ const (
 	// and finally to close its socket.
 	closeTimeout = 5 * time.Second
 	// releaseTimeout bounds how long a closing channel or connection waits for its messages to be
-	// requeued, and for its exclusive queues to be deleted.
+	// requeued or dead-lettered, and for its exclusive queues to be deleted.
 	releaseTimeout = 10 * time.Second
 )
 

@@ -36,11 +36,40 @@ func (r *rejections) handOver() {
 		if c := p.from.buffer.conn; p.waits {
 			c.wait(&c.slot, c.outbox.awaitDeadLetters)
 		}
-		p.from.buffer.deadLetter(p.from.channel.id, p.from.queue, p.messages)
+		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
 		p.messages = nil
 	}
 	if r.pending = nil; len(r.latest) > maxChannelQueues {
 		r.latest = nil
+	}
+}
+
+// unfinishedRejections counts a channel's rejections that were handed over and are not dead-lettered yet.
+type unfinishedRejections struct {
+	count   int
+	waiting []func() // Invariant: empty if count is 0.
+}
+
+// finishOne returns the callbacks that no longer have to wait.
+func (u *unfinishedRejections) finishOne() (waiting []func()) {
+	if u.count--; u.count == 0 {
+		waiting, u.waiting = u.waiting, nil
+	}
+	return waiting
+}
+
+// afterRejections calls done once the channel's rejections are dead-lettered. A close-ok waits for
+// that, because a client may remove the dead letters' binding as soon as it has the close-ok.
+func (ch *channel) afterRejections(done func()) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	waits := ch.dying.count > 0
+	if waits {
+		ch.dying.waiting = append(ch.dying.waiting, done)
+	}
+	o.mu.Unlock()
+	if !waits {
+		done()
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/internal/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // submission is a gateway.Submission in flight, with the publishes that it confirms.
@@ -96,16 +95,23 @@ const deadLetterBytes = 1 << 10
 // deadLetter hands rejected messages to the group's dead-letter worker. It blocks while too many of
 // the connection's messages wait to be dead-lettered. This throttles a client that rejects faster
 // than the worker publishes.
-func (b *groupBuffer) deadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range) {
+func (b *groupBuffer) deadLetter(ch *channel, q *topology.Queue, messages []entry.Range) {
 	size := 0
 	for _, r := range messages {
 		size += int(r.Len()) * deadLetterBytes
 	}
 	c := b.conn
 	c.wait(&c.slot, func() { c.outbox.reserve(&c.outbox.mu.deadLetters, size) })
-	b.group.DeadLetter(channel, q, messages, func() {
+	c.outbox.mu.Lock()
+	ch.dying.count++
+	c.outbox.mu.Unlock()
+	b.group.DeadLetter(ch.id, q, messages, func() {
 		c.outbox.mu.Lock()
 		c.outbox.release(&c.outbox.mu.deadLetters, size)
+		waiting := ch.dying.finishOne()
 		c.outbox.mu.Unlock()
+		for _, done := range waiting {
+			done()
+		}
 	})
 }

@@ -293,7 +293,7 @@ func TestBehaviour23DeadLettersOutliveStopAndCrash(t *testing.T) {
 }
 
 // An exclusive queue is deleted with its connection, but messages rejected before that are still
-// dead-lettered.
+// dead-lettered. The reply waits for them, so the client may then remove their binding.
 func TestBehaviour23DeletedQueueLosesNoDeadLetter(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
@@ -303,7 +303,8 @@ func TestBehaviour23DeletedQueueLosesNoDeadLetter(t *testing.T) {
 	const n = 500
 	arguments := amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 	for name, end := range map[string]func(*amqp091.Connection, *amqp091.Channel) error{
-		"closed": func(conn *amqp091.Connection, _ *amqp091.Channel) error { return conn.Close() },
+		"closed":         func(conn *amqp091.Connection, _ *amqp091.Channel) error { return conn.Close() },
+		"channel closed": func(_ *amqp091.Connection, ch *amqp091.Channel) error { return ch.Close() },
 		"deleted": func(_ *amqp091.Connection, ch *amqp091.Channel) error {
 			return deleted(ch.QueueDelete("work", false, false, false))
 		},
@@ -322,11 +323,10 @@ func TestBehaviour23DeletedQueueLosesNoDeadLetter(t *testing.T) {
 		}
 		bt.Must(t, last.Nack(true, false))
 		bt.Must(t, end(conn, own.Channel))
+		if got, err := c.QueuePurge("dead", false); got != n || err != nil {
+			t.Fatalf(bt.BrokenPromise+"%s: the reply came with %d dead letters stored (error %v), want %d", name, got, err, n)
+		}
 		conn.Close()
-	}
-	dead := c.Subscribe("dead")
-	for range 2 * n {
-		bt.Must(t, bt.Next(t, dead).Ack(false))
 	}
 }
 
