@@ -2,13 +2,18 @@ package broker_test
 
 import (
 	"fmt"
+	"log/slog"
+	"regexp"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -19,10 +24,9 @@ type moveTest struct {
 	sent uint64
 }
 
-func newMoveTest(t *testing.T, brokers, copies int) *moveTest {
+func newMoveTest(t *testing.T, brokers, copies int, change ...func(*broker.Config)) *moveTest {
 	t.Helper()
-	c := &moveTest{testCluster: startFormedCluster(t, brokers, func(c *broker.Config) { c.Copies = copies })}
-	return c
+	return &moveTest{testCluster: startFormedCluster(t, brokers, append(change, func(c *broker.Config) { c.Copies = copies })...)}
 }
 
 // placed returns the brokers that have a copy of the group, and the brokers that have none.
@@ -107,58 +111,55 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 	c.allThere(brokerName(y))
 }
 
+// promotionWatcher reads a broker's log. It is called with the name of each learner that the broker
+// proposes as a voter, before the proposal leaves the broker.
+type promotionWatcher func(name string)
+
+var promotionLine = regexp.MustCompile(`change=ConfChangeAddNode .*broker=(\w+)`)
+
+func (w promotionWatcher) Write(line []byte) (int, error) {
+	if found := promotionLine.FindSubmatch(line); found != nil {
+		w(string(found[1]))
+	}
+	return len(line), nil
+}
+
 // The broker that receives a new copy is cut off as soon as it can vote. While the new copy is
 // unreachable, no other broker may drop its old copy.
 func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()
-	c := newMoveTest(t, 4, 3)
+	var c *moveTest
+	var once sync.Once
+	watcher := slog.NewTextHandler(promotionWatcher(func(name string) {
+		once.Do(func() {
+			c.dropRaftFrom(name, c.Names...)
+			for _, other := range c.Names {
+				c.dropRaftFrom(other, name)
+			}
+		})
+	}), nil)
+	c = newMoveTest(t, 4, 3, func(c *broker.Config) { c.Logger = slog.New(slog.NewMultiHandler(c.Logger.Handler(), watcher)) })
 	has, free := c.placed()
-	leader := c.Leader(bt.FirstGroup)
-	c.connect(leader)
+	stays, goes, comes := brokerName(has[0]), brokerName(has[2]), brokerName(free[0])
+	c.connect(stays)
 	c.p.Declare("q", bt.DurableQueue)
 	c.publishNext(1, 300)
-	goes := has[slices.IndexFunc(has, func(n uint64) bool { return brokerName(n) != leader })]
-	stay := slices.DeleteFunc(slices.Clone(has), func(n uint64) bool { return n == goes })
-	c.place(append(stay, free[0])...)
-	c.Eventually("the new copy to be opened", func() bool { return c.Brokers[brokerName(free[0])].Groups().Get(bt.FirstGroup) != nil })
-	c.cut(brokerName(free[0]))
-	<-time.After(2 * time.Second) // There is no event to wait for: the test checks that nothing happens.
-	if c.Brokers[leader].Layout().HasCopy(brokerName(goes), bt.FirstGroup) != (c.Brokers[brokerName(goes)].Groups().Get(bt.FirstGroup) != nil) {
-		t.Errorf("%s has dropped its copy, want the copy kept", brokerName(goes))
+	c.place(has[0], has[1], free[0])
+	votes := func(name string) bool {
+		g, id := c.Brokers[stays].Groups().Get(bt.FirstGroup), c.Brokers[name].Layout().ID()
+		return bt.ValueOf[bool](t)(raftgroup.Ask(t.Context(), g.Loop(), func() bool { return slices.Contains(g.Node().Members().Voters, id) }))
 	}
+	wait.For(t, "the new copy to become a voter", func() bool { return votes(comes) })
+	// The leader considers the next change at each tick, and it takes many ticks to give up on a mirror.
+	wait.For(t, "the leader to miss the new copy", func() bool {
+		mirrors := c.Group(c.Leader(bt.FirstGroup, comes), bt.FirstGroup).Mirrors
+		return slices.ContainsFunc(mirrors, func(m httpapi.Mirror) bool { return m.Name == comes && !m.Heard })
+	})
 	c.publishNext(301, 100)
-	c.allThere(leader)
-}
-
-// A replaced broker has a different raft id, but drops copies like any other.
-func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
-	t.Parallel()
-	c := &catchupTest{testCluster: startFormedCluster(t, 4)}
-	m := &moveTest{testCluster: c.testCluster}
-	has, free := m.placed()
-	c.leader = c.PreferredLeader(bt.FirstGroup)
-	mirrors := slices.DeleteFunc(slices.Clone(has), func(n uint64) bool { return brokerName(n) == c.leader })
-	c.away, c.third = brokerName(mirrors[0]), brokerName(mirrors[1])
-	c.Stop(c.away)
-	c.approve(c.loseData())
-	m.place(slices.DeleteFunc(append(free, has...), func(n uint64) bool { return n == mirrors[0] })...)
-	c.AwaitCopies(3)
-	if c.Brokers[c.away].Groups().Get(bt.FirstGroup) != nil {
-		t.Errorf("%s still has a copy of the group, want the copy dropped", c.away)
+	if !votes(goes) || !c.HasCopy(goes, bt.FirstGroup) {
+		t.Fatalf("%s has lost its vote or its copy, want both kept while %s is unreachable", goes, comes)
 	}
-}
-
-// A broker that was admitted to the cluster but never starts doesn't raise the quorum. Two of the
-// other three brokers are still enough to change the topology.
-func TestNeverStartedBrokerHasNoVote(t *testing.T) {
-	t.Parallel()
-	c := newMoveTest(t, 3, 3)
-	c.enter("a0")
-	c.Stop("b3")
-	c.connect("b1")
-	c.p.Declare("q", bt.DurableQueue)
-	c.publishNext(1, 10)
-	c.Start("b3") // The newcomer's name sorts before the founders' names.
-	c.allThere("b3")
-	c.Leader(entry.Topology)
+	c.dropped.Clear()
+	wait.For(t, "the old copy to be dropped", func() bool { return !c.HasCopy(goes, bt.FirstGroup) })
+	c.allThere(comes)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"testing"
@@ -20,19 +19,18 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// bodies returns the bodies of a queue's ready messages.
-func bodies(c bt.Client, queue string) map[string]bool {
+// bodies returns the bodies of a queue's ready messages, in order.
+func bodies(c bt.Client, queue string) (found []string) {
 	c.T.Helper()
-	found := make(map[string]bool)
 	left := c.Messages(queue)
 	for deliveries := c.Subscribe(queue); left > 0; left-- {
-		found[string(bt.Next(c.T, deliveries).Body)] = true
+		found = append(found, string(bt.Next(c.T, deliveries).Body))
 	}
 	return found
 }
 
-// A broker that stops while it dead-letters loses nothing. Each message is in the source or the
-// target queue, even after a stop without a grace period.
+// A broker that stops while it dead-letters loses and doubles nothing. Each message is either in the
+// source or in the target queue, even after a stop without a grace period.
 func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, grace := range []time.Duration{0, 10 * time.Second} {
@@ -65,17 +63,14 @@ func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 
 			b = bt.StartIn(t, data)
 			c = bt.NewClient(t, b)
-			left := bodies(c, "work")
 			b.Groups().Get(b.Metadata().Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
+			left := bodies(c, "work")
 			if grace > 0 && len(left) > 0 {
 				t.Errorf(bt.BrokenPromise+"%d messages are back in the source queue, want 0", len(left))
 			}
 			for i := range 3 {
-				found := bodies(c, fmt.Sprint("dead", i))
-				maps.Copy(found, left)
-				if len(found) != n {
-					t.Errorf(bt.BrokenPromise+"want %d messages in queue dead%d and the source queue together, found %d", n, i, len(found))
-				}
+				dead := fmt.Sprint("dead", i)
+				bt.ExpectMessages(t, dead+", followed by work,", append(bodies(c, dead), left...), bt.Numbers(n))
 			}
 		})
 	}
