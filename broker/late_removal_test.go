@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -153,12 +154,17 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 // removal to the gateway.
 func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testPendingRemovals)
+}
+
+func testPendingRemovals(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	m, front := b.Metadata(), frontStore(b.Metadata())
 	q, _, err := m.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
 	bt.Must(t, err)
 	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
+	synctest.Wait() // New leaders submit ops of their own. Those end here, and no timer starts more.
 	reach := cutOffFromLeaders(b, entry.Topology)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -167,9 +173,9 @@ func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 		_, _ = m.DeleteQueue(told, q, false, false)
 		_ = front.DeleteOwned(told, fmt.Sprint(i))
 	}
-	// One submission retries all removals. The topology's leader may add one of its own, such as the member list.
-	if submissions, _ := b.Gateways().Get(entry.Topology).Pending(); submissions > 2 {
-		t.Errorf("%d submissions are pending, want at most 2", submissions)
+	synctest.Wait()
+	if submissions, _ := b.Gateways().Get(entry.Topology).Pending(); submissions != 1 {
+		t.Errorf("%d submissions are pending, want 1 that retries all removals", submissions)
 	}
 	reach()
 	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
