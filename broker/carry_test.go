@@ -52,10 +52,11 @@ func delayedIn(t *testing.T, saved []byte) map[string]backup.Copy {
 }
 
 // expectCarried compares the delayed messages of two backups, and returns how much later the latest
-// message has become. A backup may be late by the time that it takes to read the group's clock.
-func expectCarried(t *testing.T, step string, before, after map[string]backup.Copy) (latest time.Duration) {
+// message has become. Each step may shift a message by the time that it takes to read the group's
+// clock. All readings were taken after the instant since.
+func expectCarried(t *testing.T, step string, since time.Time, before, after map[string]backup.Copy) (latest time.Duration) {
 	t.Helper()
-	const slack = bt.Timeout / 4
+	slack := time.Since(since)
 	for body, was := range before {
 		is, there := after[body]
 		late := time.Duration(is.Due-was.Due) * time.Millisecond
@@ -109,6 +110,7 @@ func carryAllFeatures(t *testing.T, c *testCluster) {
 	publish("urgent", "c", amqp091.Publishing{Priority: 9}, 0)
 	publish("tomorrow", "d", amqp091.Publishing{Priority: 1, Expiration: "5000"}, 24*anHour)
 	c.Eventually("the retry's pause to begin", func() bool { return delayedIn(t, bt.BackupOf(t, b, ""))["failed"].Retry })
+	since := time.Now()
 	before := delayedIn(t, bt.BackupOf(t, b, ""))
 	if failed, tomorrow := before["failed"], before["tomorrow"]; !failed.Retry || failed.Deliveries != 1 || failed.Acquired != 1 || tomorrow.Left != 5*time.Second ||
 		(time.Until(time.UnixMilli(tomorrow.Due))-24*time.Hour).Abs() > bt.Timeout {
@@ -126,7 +128,7 @@ func carryAllFeatures(t *testing.T, c *testCluster) {
 	for step, saved := range map[string][]byte{"the relocation": saved, "the restore": bt.BackupOf(t, b, "")} {
 		after := delayedIn(t, saved)
 		after["failed"] = withoutTTL(after["failed"])
-		expectCarried(t, step, before, after)
+		expectCarried(t, step, since, before, after)
 	}
 
 	ch = bt.NewClient(t, c.Brokers["b3"])
@@ -187,6 +189,7 @@ func carryMany(t *testing.T, c *testCluster) {
 	q := c.Brokers["b1"].Metadata().Queue("/", "many")
 	leader := c.Leader(q.Group)
 	b := c.Brokers[c.Others(leader)[0]]
+	since := time.Now()
 	before := delayedIn(t, bt.BackupOf(t, b, ""))
 	if len(before) != *carriedMessages {
 		t.Fatalf(bt.BrokenPromise+"the backup has %d delayed messages, want %d", len(before), *carriedMessages)
@@ -204,11 +207,11 @@ func carryMany(t *testing.T, c *testCluster) {
 	c.Start(leader)
 	bt.Within(t, 10*bt.Timeout, "the relocation to end", func() bool { return b.Metadata().Queue("/", "many").Home().IsSettled() })
 	took, saved := time.Since(began), bt.BackupOf(t, b, "")
-	t.Logf("the relocation took %v, and added up to %v", took, expectCarried(t, "the relocation", before, delayedIn(t, saved)))
+	t.Logf("the relocation took %v, and added up to %v", took, expectCarried(t, "the relocation", since, before, delayedIn(t, saved)))
 
 	bt.ValueOf[int](t)(bt.NewClient(t, b).QueueDelete("many", false, false, false))
 	began = time.Now()
 	bt.RestoreTo(t, b, "", saved, 200)
 	took = time.Since(began)
-	t.Logf("the restore took %v; both added up to %v", took, expectCarried(t, "the restore", before, delayedIn(t, bt.BackupOf(t, b, ""))))
+	t.Logf("the restore took %v; both added up to %v", took, expectCarried(t, "the restore", since, before, delayedIn(t, bt.BackupOf(t, b, ""))))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -151,15 +152,17 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 	told := reading.NotifyClose(make(chan *amqp091.Error, 1))
 	rude := bt.OpenChannelRaw(t, address) // This client never answers connection.close.
 	strange := bt.DialRaw(t, address)     // This client never sends anything.
-	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-	defer cancel()
-	f.Stop(ctx, "shutdown")
+	ctx, endGrace := context.WithCancel(t.Context())
+	var stopping sync.WaitGroup
+	stopping.Go(func() { f.Stop(ctx, "shutdown") })
 	if e := <-told; e == nil || e.Code != 320 || e.Reason != "CONNECTION_FORCED - shutdown" {
 		t.Errorf("the connection closed with %v, want 320 shutdown", e)
 	}
 	if m := bt.Receive[*amqp.ConnectionClose](rude, 0); m.ReplyCode != 320 {
 		t.Errorf("got %+v, want code 320", m)
 	}
+	endGrace()
+	stopping.Wait()
 	rude.ExpectEnd()
 	strange.ExpectEnd()
 	if _, err := net.Dial("tcp", address); err == nil {

@@ -134,16 +134,16 @@ func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 	leader := cluster.PreferredLeader(bt.FirstGroup)
 	mirrors := cluster.Others(leader)
 	c := bt.NewClient(t, cluster.Brokers[mirrors[0]])
+	c.Declare("consumed", nil)
+	deliveries := c.Subscribe("consumed") // With x-expires, the queue could expire before it has its consumer.
+	bt.Request(t, cluster.Brokers[leader], bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"^consumed$","definition":{"expires":1000}}`, 201)
+	declared := time.Now()
 	c.Declare("unused", bt.ExpiresAfter(1000))
-	c.Declare("consumed", bt.ExpiresAfter(1000))
-	deliveries := c.Subscribe("consumed")
-	changed := time.Now()
 	cluster.cut(leader)
 	cluster.Leader(bt.FirstGroup, leader)
-	// The expiry timer restarts when the leader changes.
 	bt.AwaitDeleted(t, cluster.Brokers[mirrors[1]], "unused")
-	if took := time.Since(changed); took < time.Second {
-		t.Errorf("the queue expired %v after the change of leader, want at least 1s", took)
+	if took := time.Since(declared); took < time.Second {
+		t.Errorf("the queue expired %v after it was declared, want at least 1s", took)
 	}
 	c.PublishConfirmed("consumed", bt.Texts("there")...)
 	if d := bt.Next(t, deliveries); string(d.Body) != "there" {

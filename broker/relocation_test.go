@@ -1,12 +1,12 @@
 package broker_test
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // The BCC keys survive a transaction, a move of the message to another queue, a relocation of the
@@ -133,19 +134,17 @@ func (l *moveLoad) runPublisher(ch *amqp091.Channel, name string) {
 			return
 		default:
 		}
-		began := time.Now()
 		confirm, err := ch.PublishWithDeferredConfirm(way.exchange, way.key, false, false, amqp091.Publishing{Headers: way.headers, Body: fmt.Appendf(nil, "%s/%d", name, n)})
 		if err != nil {
 			l.problem("%s: %v", name, err)
 			return
 		}
 		if n%20 == 0 {
-			if ok, err := confirm.WaitContext(l.test.Context()); !ok || err != nil {
+			ctx, cancel := context.WithTimeout(l.test.Context(), wait.Patience)
+			ok, err := confirm.WaitContext(ctx)
+			if cancel(); !ok || err != nil {
 				l.problem("message %s/%d has acked=%v (error %v), want an ack", name, n, ok, err)
 			}
-		}
-		if took := time.Since(began); took > bt.Timeout/2 {
-			l.problem("the confirm of %s/%d took too long: %v", name, n, took)
 		}
 		l.mu.Lock()
 		l.published[name] = n

@@ -3,11 +3,11 @@ package links
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // putLocalShovel stores a shovel from the queue "in" to the queue "out".
@@ -68,7 +68,8 @@ func TestALinkLeavesABrokerThatStopsServing(t *testing.T) {
 	bt.Request(t, c.Brokers[first], bt.Guest, "PUT", "broker/settings", `{"clients":"stopped"}`, 204)
 	second := awaitOnlyLink(t, at, httpapi.LinkRunning, first).Node
 	c.Stop(second)
-	bt.Within(t, 10*time.Second, "the link to move to b3 before the stopped broker counts as expired", func() bool { return bt.Get[[]httpapi.Link](t, at, "links")[0].Node == "b3" })
+	// TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce checks how soon the link moves.
+	wait.For(t, "the link to move to b3", func() bool { return bt.Get[[]httpapi.Link](t, at, "links")[0].Node == "b3" })
 	awaitOnlyLink(t, at, httpapi.LinkRunning)
 	expectShovelled(t, at, "moved")
 }

@@ -3,13 +3,14 @@ package migration
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
@@ -61,19 +62,15 @@ func (s *sides) status() httpapi.Migration {
 }
 
 // await returns the first status that satisfies a condition.
-func (s *sides) await(what string, holds func(httpapi.Migration) bool) httpapi.Migration {
+func (s *sides) await(what string, holds func(httpapi.Migration) bool) (m httpapi.Migration) {
 	s.t.Helper()
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	for end := time.Now().Add(bt.Timeout); ; <-ticker.C {
-		m := s.status()
-		if holds(m) {
-			return m
+	wait.Until(s.t, what, func() error {
+		if m = s.status(); !holds(m) {
+			return fmt.Errorf("the status is %+v", m)
 		}
-		if time.Now().After(end) {
-			s.t.Fatalf("expected %s, got %+v", what, m)
-		}
-	}
+		return nil
+	})
+	return m
 }
 
 func (s *sides) awaitStep(step string) httpapi.Migration {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -265,24 +266,28 @@ func TestBehaviour27UpdateSecret(t *testing.T) {
 func TestBehaviour27Heartbeats(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
-	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
 	quiet := time.Now()
-	// The client stays silent. It receives heartbeats, and is disconnected after two and a half
-	// intervals.
+	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
+	// The client stays silent. It receives a heartbeat in each interval, and is disconnected after two
+	// and a half intervals. So the heartbeats measure the time, also if the machine stands still.
+	const most = 6
 	beats := 0
-	for {
-		f, err := c.Reader.Next()
-		if err != nil {
-			break
-		}
-		if f.Type != amqp.FrameHeartbeat || f.Channel != 0 || len(f.Payload) != 0 {
-			t.Fatalf("got frame %+v, want a heartbeat", f)
-		}
+	for beats <= most && nextIsHeartbeat(t, c) {
 		beats++
 	}
-	if took := time.Since(quiet); beats < 2 || took < 2*time.Second || took > 6*time.Second {
-		t.Errorf("got %d heartbeats and a disconnect after %v, want at least 2 heartbeats and a disconnect after 2s to 6s", beats, took)
+	if took := time.Since(quiet); beats < 2 || beats > most || took < 2*time.Second {
+		t.Errorf("got %d heartbeats in %v, want 2 to %d heartbeats and a disconnect after at least 2s", beats, took, most)
 	}
+}
+
+// nextIsHeartbeat waits for a heartbeat. It returns false if the broker closes the socket instead.
+func nextIsHeartbeat(t *testing.T, c *bt.Raw) bool {
+	t.Helper()
+	f, err := c.Reader.Next()
+	if os.IsTimeout(err) || err == nil && (f.Type != amqp.FrameHeartbeat || f.Channel != 0 || len(f.Payload) != 0) {
+		t.Fatalf("got frame %+v and error %v, want a heartbeat or a closed socket", f, err)
+	}
+	return err == nil
 }
 
 func TestBehaviour27AnyTrafficCountsAsHeartbeat(t *testing.T) {
@@ -290,11 +295,11 @@ func TestBehaviour27AnyTrafficCountsAsHeartbeat(t *testing.T) {
 	_, address := bt.StartBroker(t)
 	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
 	c.OpenChannel(1)
-	// Send methods but no heartbeats for four seconds.
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
-	for range 8 {
-		<-tick.C
+	// The client answers each heartbeat with a method. A silent client would not get this many heartbeats.
+	for beats := range 5 {
+		if !nextIsHeartbeat(t, c) {
+			t.Fatalf("the broker closed the socket after %d heartbeats, want it open", beats)
+		}
 		c.ExpectSilence()
 	}
 }

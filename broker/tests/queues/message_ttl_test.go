@@ -8,8 +8,18 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
+
+// outlast waits until a new message with the given expiration has expired. By then, the TTL of each
+// earlier message with that expiration has passed too.
+func outlast(c bt.Client, b *broker.Broker, expiration string) {
+	c.T.Helper()
+	c.Declare("witness", nil)
+	c.PublishConfirmed("witness", bt.Expiring("", expiration))
+	bt.AwaitEmpty(c.T, b, "witness")
+}
 
 func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 	t.Parallel()
@@ -33,9 +43,8 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 	// Repeat the check with an in-memory queue, which the test suite of RabbitMQ's Go client uses.
 	_, err := c.QueueDeclare("memory", true, true, false, false, amqp091.Table{"x-message-ttl": int32(100)})
 	bt.Must(t, err)
-	published := time.Now()
 	c.PublishConfirmed("memory", amqp091.Publishing{Body: []byte("ttl")})
-	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(published) > 2*ttl })
+	bt.AwaitEmpty(t, b, "memory")
 	c.ExpectEmpty("memory")
 }
 
@@ -44,7 +53,7 @@ func TestReadyMessagesExpireBehindUnackedMessage(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)
-	c.Declare("q", amqp091.Table{"x-message-ttl": int32(2000)})
+	c.Declare("q", amqp091.Table{"x-message-ttl": int32(100)})
 	bt.Must(t, c.Qos(1, 0, false))
 	deliveries := c.Subscribe("q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("held")}, amqp091.Publishing{Body: []byte("late")}, bt.Expiring("later", "20"))
@@ -53,8 +62,9 @@ func TestReadyMessagesExpireBehindUnackedMessage(t *testing.T) {
 	if c.Messages("q") != 0 {
 		t.Errorf("%d messages are ready, want 0", c.Messages("q"))
 	}
-	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
 	bt.Must(t, held.Ack(false))
+	bt.AwaitEmpty(t, b, "q")
+	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
 	if d := bt.Next(t, deliveries); string(d.Body) != "new" || d.Redelivered {
 		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want 'new', not redelivered", d.Body, d.Redelivered)
 	}
@@ -66,8 +76,7 @@ func TestMessagesExpireFromTheHead(t *testing.T) {
 	c := bt.NewClient(t, b)
 	c.Declare("q", nil)
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("first")}, bt.Expiring("second", "1"), bt.Expiring("third", "60000"))
-	confirmed := time.Now()
-	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(confirmed) > 100*time.Millisecond })
+	outlast(c, b, "100")
 	if n := c.Messages("q"); n != 3 {
 		t.Errorf("%d messages, want 3: messages expire only at the head", n)
 	}
@@ -92,10 +101,9 @@ func TestMessagesRequeuedAfterTheirTTLExpire(t *testing.T) {
 	c := bt.NewClient(t, b)
 	c.Declare("q", nil)
 	deliveries := c.Subscribe("q")
-	c.PublishConfirmed("q", bt.Expiring("back", "1000"))
+	c.PublishConfirmed("q", bt.Expiring("back", "100"))
 	d := bt.Next(t, deliveries)
-	delivered := time.Now()
-	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(delivered) > time.Second })
+	outlast(c, b, "100")
 	bt.Must(t, d.Nack(false, true))
 	bt.AwaitEmpty(t, b, "q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
