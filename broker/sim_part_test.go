@@ -4,6 +4,7 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,7 +20,7 @@ func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 		name: "a cut-off broker is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
-	for seed := range uint64(min(3, 1+*simSeeds/100)) { // Each run takes seconds, so only `make sim` runs all three seeds.
+	for _, seed := range []uint64{1, 2, 0}[:min(3, 1+*simSeeds/100)] { // The shortest run comes first. Only `make sim` runs all three.
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, seed, plan, func(s *simulation) {
 				s.processor.hold()
@@ -51,7 +52,13 @@ func (s *simulation) playPart() {
 			return cluster.Drain(m, part[1].name, true)
 		})
 	}
-	s.playFor(15 * time.Second)
+	s.until(15*time.Second, "the majority removes a broker", func() string {
+		if !slices.ContainsFunc(other.process.broker.metadata.Members().Brokers, func(b topology.Member) bool { return b.State == topology.Removed }) {
+			return "no broker is removed"
+		}
+		return ""
+	})
+	s.playFor(time.Second)
 	if known := alone.process.broker.metadata.Members(); countActive(known) != 5 {
 		s.fatalf("broker %s is cut off and has the member list %+v, want an unchanged list", alone.name, known)
 	}
