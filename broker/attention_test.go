@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestAConsumerThatKeepsRequeueingCausesALoop(t *testing.T) {
@@ -22,7 +23,7 @@ func TestAConsumerThatKeepsRequeueingCausesALoop(t *testing.T) {
 	bt.Must(t, err)
 	now := time.Now()
 	var loops []httpapi.Case
-	bt.Eventually(t, "the loop is reported, and the redeliveries are counted", func() bool {
+	wait.For(t, "the loop is reported, and the redeliveries are counted", func() bool {
 		bt.Must(t, bt.Next(t, deliveries).Nack(false, true))
 		now = now.Add(5 * time.Second)
 		loops = f.ClientCases(now)[httpapi.ReasonRedeliveryLoop]

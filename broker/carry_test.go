@@ -17,6 +17,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -163,13 +164,13 @@ func expireAfterDelay(t *testing.T, b *broker.Broker) {
 	for _, name := range []string{"unused1", "unused2"} { // These queues expire one after the other, which lets enough time pass.
 		ch.Declare(name, nil)
 		policy(name)
-		bt.Eventually(t, "a queue without messages to expire", func() bool { return !bt.HasQueue(t, b, name) })
+		wait.For(t, "a queue without messages to expire", func() bool { return !bt.HasQueue(t, b, name) })
 	}
 	if _, err := bt.NewClient(t, b).QueueDelete("waits", false, true, false); err == nil {
 		t.Fatal(bt.BrokenPromise + "a queue with a delayed message has expired, or counts as empty")
 	}
 	bt.ValueOf[int](t)(ch.QueuePurge("waits", false))
-	bt.Eventually(t, "the purged queue to expire", func() bool { return !bt.HasQueue(t, b, "waits") })
+	wait.For(t, "the purged queue to expire", func() bool { return !bt.HasQueue(t, b, "waits") })
 }
 
 // carryMany stops the former group's leader while the queue's messages are on their way.
@@ -205,7 +206,7 @@ func carryMany(t *testing.T, c *testCluster) {
 	})
 	c.Stop(leader)
 	c.Start(leader)
-	bt.Within(t, 10*bt.Timeout, "the relocation to end", func() bool { return b.Metadata().Queue("/", "many").Home().IsSettled() })
+	wait.Within(t, 10*bt.Timeout, "the relocation to end", wait.True(func() bool { return b.Metadata().Queue("/", "many").Home().IsSettled() }))
 	took, saved := time.Since(began), bt.BackupOf(t, b, "")
 	t.Logf("the relocation took %v, and added up to %v", took, expectCarried(t, "the relocation", since, before, delayedIn(t, saved)))
 

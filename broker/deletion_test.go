@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -175,7 +176,7 @@ func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 		t.Errorf("DeleteQueue returned %v, want context.Canceled", err)
 	}
 	close(left)
-	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	wait.For(t, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }
 
 // Regression: cancelling an auto-delete queue's last consumer waited for the queue's dead letters
@@ -200,7 +201,7 @@ func TestCancelWaitsOnlyBrieflyForDeadLetters(t *testing.T) {
 		t.Error("the queue was deleted before its dead letters reached their target")
 	}
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the queue to be deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	wait.For(t, "the queue to be deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
 	if _, _, body := c.Get("dead"); body != "dies" {
 		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want 'dies'", body)
 	}

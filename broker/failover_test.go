@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // The delivery count survives the loss of the leader that counted the requeues.
@@ -75,7 +76,7 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 // awaitMessage waits for a message in a queue.
 func awaitMessage(c bt.Client, queue string) (d amqp091.Delivery, err error) {
 	c.T.Helper()
-	bt.Eventually(c.T, "a message to arrive", func() (ok bool) {
+	wait.For(c.T, "a message to arrive", func() (ok bool) {
 		d, ok, err = c.Get(queue, true)
 		return ok || err != nil
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -70,7 +71,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	c.Declare("q", bt.DurableQueue)
 	c.Publish("", "q", "kept")
 	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
-	bt.Eventually(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
+	wait.For(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
 	reachAll := cutOffFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -142,9 +143,9 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
 	bt.Must(t, err)
 	c.Publish("", "made again", "kept")
-	bt.Eventually(t, "the recreated queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
+	wait.For(t, "the recreated queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
+	wait.For(t, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {
 		t.Error(bt.BrokenPromise + "the recreated queue was deleted with its message")
 	}
@@ -178,7 +179,7 @@ func testPendingRemovals(t *testing.T) {
 		t.Errorf("%d submissions are pending, want 1 that retries all removals", submissions)
 	}
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
+	wait.For(t, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
 }
 
 // Regression: if a broker was cut off right after it deleted a queue, the queue stayed registered
@@ -190,5 +191,5 @@ func TestLeaderFinishesDeletionStartedByCutOffBroker(t *testing.T) {
 	bt.Must(t, err)
 	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
-	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	wait.For(t, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }

@@ -10,6 +10,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // twoGroups is a broker with a durable queue q in the first of two groups.
@@ -48,7 +49,7 @@ func TestPartlyReceivedPublishFollowsRelocatedQueue(t *testing.T) {
 		c.Write(frames[:half])
 		other := bt.OpenChannelRaw(t, c.address)
 		other.Publish("", "q", "between")
-		bt.Eventually(c.T, "the other client's message", func() bool { return c.ready() == 1 })
+		wait.For(c.T, "the other client's message", func() bool { return c.ready() == 1 })
 		c.move()
 		c.Write(frames[half:])
 		bt.Receive[*amqp.BasicAck](c.Raw, 1)
@@ -64,7 +65,7 @@ func (c *twoGroups) ready() uint64 {
 // finish waits until the queue's former group has dropped the queue.
 func (c *twoGroups) finish() {
 	c.T.Helper()
-	bt.Eventually(c.T, "the relocation to finish", func() bool { return c.broker.Metadata().Queue("/", "q").Home().IsSettled() })
+	wait.For(c.T, "the relocation to finish", func() bool { return c.broker.Metadata().Queue("/", "q").Home().IsSettled() })
 }
 
 func TestATransactionFollowsItsQueue(t *testing.T) {
@@ -183,7 +184,7 @@ func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
 	c.ExpectAcks(1, 5)
 	c.move()
 	c.finish()
-	bt.Eventually(c.T, "one message to expire", func() bool { return c.ready() == 4 })
+	wait.For(c.T, "one message to expire", func() bool { return c.ready() == 4 })
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "3", "2", "1", "0")
 }
 
@@ -202,9 +203,9 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	c.move()
 	c.Publish("", "q", "4")
 	c.ExpectAck(5)
-	bt.Eventually(c.T, "3 ready messages", func() bool { return c.ready() == 3 })
+	wait.For(c.T, "3 ready messages", func() bool { return c.ready() == 3 })
 	view := c.broker.Source()
-	bt.Eventually(c.T, "3 ready and 2 unacked messages in the HTTP API", func() bool { // Messages in transit count as unacked.
+	wait.For(c.T, "3 ready and 2 unacked messages in the HTTP API", func() bool { // Messages in transit count as unacked.
 		q, _, err := view.Queue("/", "q")
 		return err == nil && q.Ready == 3 && q.Unacked == 2
 	})
@@ -213,7 +214,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	}
 	// The first message stays unacked, which keeps the queue in its former group.
 	reader.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
-	bt.Eventually(c.T, "the requeued message to reach its new group", func() bool {
+	wait.For(c.T, "the requeued message to reach its new group", func() bool {
 		q := c.broker.Metadata().Queue("/", "q")
 		counts, err := c.broker.Gateways().Get(q.Group).Count(t.Context(), q.ID)
 		return err == nil && counts.Ready == 1
@@ -224,7 +225,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 		t.Errorf("%d messages were deleted, want 1", ok.MessageCount)
 	}
 	for _, g := range c.broker.Groups().All() {
-		bt.Eventually(c.T, fmt.Sprint("all queues to be removed from group ", g.ID()), func() bool {
+		wait.For(c.T, fmt.Sprint("all queues to be removed from group ", g.ID()), func() bool {
 			there := make(chan int, 1)
 			g.Loop().Call(func() { there <- len(g.State().Queues()) })
 			return <-there == 0

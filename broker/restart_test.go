@@ -15,6 +15,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -117,7 +118,7 @@ func TestExpiryOutlivesARestart(t *testing.T) {
 	if again := expiries(t, b, "ttl"); !slices.Equal(again, ttl) {
 		t.Errorf("after the restart the messages expire at %v, want %v", again, ttl)
 	}
-	bt.Eventually(t, "the first message to expire", func() bool { return bt.Queue(t, b, "soon").Messages == 1 })
+	wait.For(t, "the first message to expire", func() bool { return bt.Queue(t, b, "soon").Messages == 1 })
 	if time.Now().UnixNano() < soon[0] {
 		t.Error("the message expired too early")
 	}
@@ -139,7 +140,7 @@ func TestProducersAreRememberedOverARestart(t *testing.T) {
 	g := b.Groups().Get(bt.FirstGroup)
 	g.Loop().Call(g.Checkpoints().Request)
 	g.Loop().Wake()
-	bt.Eventually(t, "a checkpoint", func() bool { return b.Log().Floor(bt.FirstGroup).Index > 0 })
+	wait.For(t, "a checkpoint", func() bool { return b.Log().Floor(bt.FirstGroup).Index > 0 })
 	p.PublishSequences("q", 5)
 	crashed := bt.CrashCopy(t, data)
 	bt.StopBroker(t, b)
@@ -203,9 +204,9 @@ func TestLogFreesTopologyEntriesBelowCheckpoint(t *testing.T) {
 		return floor.Index > 20 && live == 0
 	}
 	b.CheckpointNow()
-	bt.Eventually(t, "the entries below the checkpoint to be freed", freed)
+	wait.For(t, "the entries below the checkpoint to be freed", freed)
 	bt.Must(t, b.Stop(t.Context()))
 	// A restart brings back the freed entries that were not compacted yet, so they must be freed again.
 	b = bt.StartIn(t, data)
-	bt.Eventually(t, "the entries to be freed again after the restart", freed)
+	wait.For(t, "the entries to be freed again after the restart", freed)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // Cluster runs the brokers b1…bN, each with its own directory and ports, over a real backbone.
@@ -74,7 +75,7 @@ func StartFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cl
 // Eventually waits until a condition holds.
 func (c *Cluster) Eventually(what string, holds func() bool) {
 	c.T.Helper()
-	Eventually(c.T, what, holds)
+	wait.For(c.T, what, holds)
 }
 
 // Start starts brokers concurrently, because each waits for the others.

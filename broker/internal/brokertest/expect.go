@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"net/http"
@@ -11,13 +12,12 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // Timeout is how long a test waits for one answer from a broker.
 const Timeout = 10 * time.Second
-
-// longTimeout is how long a test waits for something that may take several elections.
-const longTimeout = 5 * Timeout
 
 // BrokenPromise is the prefix of every test failure that reports a lost, duplicated or reordered
 // message. CI never retries a test that prints this prefix.
@@ -31,8 +31,9 @@ func Run(m *testing.M) int {
 		return code
 	}
 	http.DefaultClient.CloseIdleConnections()
-	var leak error
-	if !poll(Timeout, func() bool { leak = goleak.Find(); return leak == nil }) {
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
+	if leak := wait.Poll(ctx, func() error { return goleak.Find() }); leak != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", leak)
 		return 1
 	}
@@ -45,33 +46,6 @@ func Must(t testing.TB, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// Eventually waits until a condition holds. On a timeout it fails the test with the given label.
-func Eventually(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	Within(t, longTimeout, what, holds)
-}
-
-// Within is like Eventually, but with an explicit time limit.
-func Within(t testing.TB, limit time.Duration, what string, holds func() bool) {
-	t.Helper()
-	if !poll(limit, holds) {
-		t.Fatalf("timed out after %v waiting for: %s", limit, what)
-	}
-}
-
-// poll reports whether a condition becomes true within a time limit. The polling interval grows, so
-// that a long wait leaves CPU time for other tests.
-func poll(limit time.Duration, holds func() bool) bool {
-	for began := time.Now(); !holds(); {
-		waited := time.Since(began)
-		if waited > limit {
-			return false
-		}
-		<-time.After(min(time.Millisecond+waited/8, 100*time.Millisecond))
-	}
-	return true
 }
 
 // ExpectMessages checks that a queue delivered exactly the wanted bodies, in order.

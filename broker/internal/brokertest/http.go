@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -89,13 +90,13 @@ func HasQueue(t testing.TB, b *broker.Broker, name string) bool {
 // AwaitEmpty waits until all messages of a queue are settled.
 func AwaitEmpty(t testing.TB, b *broker.Broker, queue string) {
 	t.Helper()
-	Within(t, 2*Timeout, "queue "+queue+" to be empty", func() bool { return Queue(t, b, queue).Messages == 0 })
+	wait.For(t, "queue "+queue+" to be empty", func() bool { return Queue(t, b, queue).Messages == 0 })
 }
 
 // AwaitFormed waits until a broker uses the newest format level and knows its cluster's members.
 func AwaitFormed(t testing.TB, b *broker.Broker) {
 	t.Helper()
-	Eventually(t, "the broker to know the members and use the newest format level", func() bool {
+	wait.For(t, "the broker to know the members and use the newest format level", func() bool {
 		status := Get[httpapi.Cluster](t, b, "cluster")
 		return status.FormatLevel == topology.FormatLevel && status.Brokers[0].State != ""
 	})
@@ -157,7 +158,7 @@ func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 // AwaitDeleted waits until a queue has been deleted from a broker's registry and from its groups.
 func AwaitDeleted(t *testing.T, b *broker.Broker, name string) {
 	t.Helper()
-	Within(t, 2*Timeout, name+" to be deleted", func() bool { return !HasQueue(t, b, name) })
+	wait.For(t, name+" to be deleted", func() bool { return !HasQueue(t, b, name) })
 	_, err := OpenChannel(t, Dial(t, b.AMQPAddr().String())).QueueDeclarePassive(name, false, false, false, false, nil)
 	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != 404 {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // PublishConfirmed publishes a message and waits for its confirm.
@@ -30,7 +32,7 @@ func Next(t *testing.T, deliveries <-chan amqp091.Delivery) amqp091.Delivery {
 			t.Fatal("the channel closed, want a delivery")
 		}
 		return d
-	case <-time.After(longTimeout):
+	case <-time.After(wait.Patience):
 		t.Fatal(BrokenPromise + "timed out waiting for a delivery")
 	}
 	panic("unreachable")

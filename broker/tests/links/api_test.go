@@ -10,13 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // listedAs waits until the broker lists a link in the given state, and returns the link.
 func listedAs(t *testing.T, b *broker.Broker, name, state string) (found httpapi.Link) {
 	t.Helper()
-	bt.Eventually(t, "link "+name+" to be "+state, func() bool {
+	wait.For(t, "link "+name+" to be "+state, func() bool {
 		for _, found = range bt.Get[[]httpapi.Link](t, b, "links") {
 			if found.Name == name {
 				return found.State == state

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestAForeignUserIDBecomesAHeader(t *testing.T) {
@@ -60,9 +61,9 @@ func TestAMessageThatCannotPassStaysAndStopsNoOther(t *testing.T) {
 		from.put(`"src-queue":"in","dest-uri":%q,"dest-queue":"out","src-prefetch-count":20,"reconnect-delay":0`, to.uri())
 		bt.ExpectRange(t, deliveries, 0, 100)
 		from.await(httpapi.LinkRunning, c.why)
-		bt.Eventually(t, "the acks of the other messages", func() bool { return bt.Queue(t, from.broker, "in").Messages <= 1 })
+		wait.For(t, "the acks of the other messages", func() bool { return bt.Queue(t, from.broker, "in").Messages <= 1 })
 		bt.Request(t, from.broker, bt.Guest, http.MethodDelete, "parameters/shovel/%2F/s", "", 204)
-		bt.Eventually(t, bt.BrokenPromise+"the message to return to the source", func() bool { return from.Messages("in") == 1 })
+		wait.For(t, bt.BrokenPromise+"the message to return to the source", func() bool { return from.Messages("in") == 1 })
 		bt.ValueOf[int](t)(from.QueuePurge("in", false))
 	}
 }

@@ -19,7 +19,7 @@ func putLocalShovel(t *testing.T, b *broker.Broker) {
 // awaitOnlyLink waits until the only link has the given state and runs on none of the given brokers.
 func awaitOnlyLink(t *testing.T, b *broker.Broker, state string, notOn ...string) (l httpapi.Link) {
 	t.Helper()
-	bt.Eventually(t, "the link is "+state, func() bool {
+	wait.For(t, "the link is "+state, func() bool {
 		all := bt.Get[[]httpapi.Link](t, b, "links")
 		if len(all) == 1 {
 			l = all[0]
@@ -33,7 +33,7 @@ func expectShovelled(t *testing.T, b *broker.Broker, body string) {
 	t.Helper()
 	c := bt.NewClient(t, b)
 	c.PublishConfirmed("in", bt.Texts(body)...)
-	bt.Eventually(t, "the message has arrived", func() bool { return c.Messages("out") == 1 })
+	wait.For(t, "the message has arrived", func() bool { return c.Messages("out") == 1 })
 	bt.AwaitEmpty(t, b, "in")
 	c.ExpectQueue("out", body)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestAnExchangeLinkWorksInEachAckMode(t *testing.T) {
@@ -41,7 +42,7 @@ func TestTheUpstreamQueueHasTheUpstreamsLimits(t *testing.T) {
 		t.Errorf("the upstream's queues have the arguments %s, want %s", got, want)
 	}
 	line.Break()
-	bt.Eventually(t, "the queue to expire, and its exchange with it", func() bool {
+	wait.For(t, "the queue to expire, and its exchange with it", func() bool {
 		return len(up.helpers("queues"))+len(up.helpers("exchanges")) == 0
 	})
 }

@@ -10,12 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // awaitConsumers waits until the queue "jobs" has n consumers, links included.
 func (s *site) awaitConsumers(n int) {
 	s.T.Helper()
-	bt.Eventually(s.T, "the number of consumers", func() bool {
+	wait.For(s.T, "the number of consumers", func() bool {
 		q, err := s.QueueDeclarePassive("jobs", true, false, false, false, nil)
 		bt.Must(s.T, err)
 		return q.Consumers == n
@@ -113,7 +114,7 @@ func TestAQueueLinkFollowsItsQueueToAnotherGroup(t *testing.T) {
 	down.federate("jobs", up.uri(), "")
 	to := 3 - bt.GroupOf(t, b, "jobs")
 	bt.Request(t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":"jobs","group":%d}`, to), http.StatusOK)
-	bt.Eventually(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, "jobs") == to })
+	wait.For(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, "jobs") == to })
 	up.PublishRange("jobs", 0, 3)
 	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
 }

@@ -13,6 +13,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // site is a vhost with the topic exchange "news", and a client in that vhost.
@@ -89,7 +90,7 @@ func (s *site) awaitLink(state, reason string) httpapi.Link {
 			s.T.Logf("the links are %+v", list)
 		}
 	}()
-	bt.Eventually(s.T, "a link that is "+state+" "+reason, func() bool {
+	wait.For(s.T, "a link that is "+state+" "+reason, func() bool {
 		list = s.links()
 		return len(list) == 1 && list[0].State == state && strings.Contains(list[0].Reason, reason)
 	})
@@ -130,7 +131,7 @@ func (s *site) awaitKeys(keys ...string) {
 		Key  string `json:"routing_key"`
 		Type string `json:"destination_type"`
 	}
-	bt.Eventually(s.T, fmt.Sprintf("the keys %q at the upstream", keys), func() bool {
+	wait.For(s.T, fmt.Sprintf("the keys %q at the upstream", keys), func() bool {
 		var bound []string
 		for _, b := range bt.Get[[]binding](s.T, s.broker, "exchanges/"+s.vhost+"/news/bindings/source") {
 			if b.Type == "exchange" {

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // See rabbitmq/rabbitmq-server#4219, and rabbitmq/rabbitmq-federation#105.
@@ -227,7 +228,7 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	down.awaitLink(httpapi.LinkTerminated, "")
 	down.change("DELETE", "parameters/federation-upstream/VHOST/renamed", "")
 	other.Heal()
-	bt.Eventually(t, "only the queue and the exchange that must never be deleted", func() bool {
+	wait.For(t, "only the queue and the exchange that must never be deleted", func() bool {
 		return slices.Equal(up.helpers("queues"), []string{"federation: news -> b1:kept:news"}) && len(up.helpers("exchanges")) == 1
 	})
 }
@@ -244,7 +245,7 @@ func TestARenamedClusterEmptiesItsOldUpstreamQueue(t *testing.T) {
 	down.change("PUT", "cluster-name", `{"name":"east"}`)
 	line.Heal()
 	expectWords(t, deliveries, "first second")
-	bt.Eventually(t, "only the queue with the new name", func() bool {
+	wait.For(t, "only the queue with the new name", func() bool {
 		return slices.Equal(up.helpers("queues"), []string{"federation: news -> east:down:news"})
 	})
 }
@@ -288,7 +289,7 @@ func TestASetOverridesKeysWithTheRightsOfItsOwner(t *testing.T) {
 	bt.Request(t, down.broker, "u:u", "PUT", "parameters/federation-upstream-set/down/both",
 		`{"value":[{"upstream":"source"},{"upstream":"absent"},{"upstream":"source","exchange":"sport"},{"upstream":"source"}]}`, http.StatusCreated)
 	down.putPolicy("^news$", `"federation-upstream-set":"both"`)
-	bt.Eventually(t, "a link for each source, with the owners guest and u", func() bool {
+	wait.For(t, "a link for each source, with the owners guest and u", func() bool {
 		var got []string
 		for _, l := range down.links() {
 			got = append(got, l.Source.Exchange, l.Owner, l.State)

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -48,7 +49,7 @@ func holdMoves(t *testing.T, b *broker.Broker, hold bool) {
 // awaitMoveEnd returns a move of the default vhost once it has ended.
 func awaitMoveEnd(t *testing.T, b *broker.Broker, name string) (m httpapi.Move) {
 	t.Helper()
-	bt.Eventually(t, "move "+name+" to end", func() bool {
+	wait.For(t, "move "+name+" to end", func() bool {
 		m = bt.Get[httpapi.Move](t, b, "moves/%2f/"+name)
 		return m.HasEnded()
 	})
@@ -57,7 +58,7 @@ func awaitMoveEnd(t *testing.T, b *broker.Broker, name string) (m httpapi.Move) 
 
 func awaitMoveWaiting(t *testing.T, b *broker.Broker, name, why string) {
 	t.Helper()
-	bt.Eventually(t, "move "+name+" to report: "+why, func() bool {
+	wait.For(t, "move "+name+" to report: "+why, func() bool {
 		return strings.Contains(bt.Get[httpapi.Move](t, b, "moves/%2f/"+name).Waiting, why)
 	})
 }
@@ -104,12 +105,12 @@ func TestARetryLeavesItsOwnDeadLetters(t *testing.T) {
 	client.Declare("dying", amqp091.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "from"})
 	fillForMove(t, b, "dying", n)
 	allAreDead := func() bool { return client.Messages("from") == n }
-	bt.Eventually(t, "the dead letters", allAreDead)
+	wait.For(t, "the dead letters", allAreDead)
 	bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/m", `{"queue":"from"}`, 200)
 	if m := awaitMoveEnd(t, b, "m"); m.State != httpapi.MoveFinished || m.Moved != n {
 		t.Errorf("the move is %+v, want it finished with %d messages", m, n)
 	}
-	bt.Eventually(t, "the new dead letters", allAreDead)
+	wait.For(t, "the new dead letters", allAreDead)
 	if m := bt.Decode[httpapi.Move](t, bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/empty", `{"queue":"to"}`, 200)); m.State != httpapi.MoveFinished {
 		t.Errorf("the move out of an unused queue is %+v, want it finished at once", m)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // onceRig is a shovel from the queue "in" of one broker to the queue "out" of another. The shovel runs
@@ -63,7 +64,7 @@ func (r *onceRig) shovelTo(kind, name string) {
 
 func (r *onceRig) awaitRunning() (link httpapi.Link) {
 	r.t.Helper()
-	bt.Eventually(r.t, "the shovel to run", func() bool {
+	wait.For(r.t, "the shovel to run", func() bool {
 		link = bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0]
 		return link.State == httpapi.LinkRunning
 	})
@@ -79,10 +80,10 @@ func (r *onceRig) passWithoutAcks(messages ...amqp091.Publishing) {
 	r.wire.Set(proxy.Silent, proxy.Passes)
 	bt.NewClient(r.t, r.source).PublishConfirmed("in", messages...)
 	out := bt.NewClient(r.t, r.destination)
-	bt.Eventually(r.t, "the messages to arrive", func() bool { return out.Messages("out") == len(messages) })
+	wait.For(r.t, "the messages to arrive", func() bool { return out.Messages("out") == len(messages) })
 	r.wire.Break()
 	in := bt.NewClient(r.t, r.source)
-	bt.Eventually(r.t, "the source to requeue the messages", func() bool { return in.Messages("in") == len(messages) })
+	wait.For(r.t, "the source to requeue the messages", func() bool { return in.Messages("in") == len(messages) })
 }
 
 // finish publishes more messages, repairs the wire, and waits until the source's queue is empty.
@@ -98,7 +99,7 @@ func (r *onceRig) relocate(b *broker.Broker, queue string) {
 	r.t.Helper()
 	to := 3 - bt.GroupOf(r.t, b, queue)
 	bt.Request(r.t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, to), http.StatusOK)
-	bt.Eventually(r.t, "the queue to change its group", func() bool { return bt.GroupOf(r.t, b, queue) == to })
+	wait.For(r.t, "the queue to change its group", func() bool { return bt.GroupOf(r.t, b, queue) == to })
 }
 
 func TestMessagesWithLostAcksArriveOnce(t *testing.T) {
@@ -180,7 +181,7 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 				bt.AddUser(r.t, r.destination, ".*", ".*", ".*", "administrator")
 				r.owner = "u:u"
 				r.shovelTo("queue", "out")
-				bt.Eventually(r.t, "the new owner", func() bool {
+				wait.For(r.t, "the new owner", func() bool {
 					return bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0].Owner == "u"
 				})
 			}
@@ -237,7 +238,7 @@ func (r *onceRig) moveAndMakeRoom(queues string, out bt.Client) {
 	for queue := range strings.FieldsSeq(queues) {
 		r.relocate(r.destination, queue)
 	}
-	bt.Eventually(r.t, "the filler to reach the new group", func() bool { return out.Take("full", 1) == "filler" })
+	wait.For(r.t, "the filler to reach the new group", func() bool { return out.Take("full", 1) == "filler" })
 }
 
 func TestAQueueThatMissedALinksMessageGetsItAfterAMove(t *testing.T) {
@@ -250,9 +251,9 @@ func TestAQueueThatMissedALinksMessageGetsItAfterAMove(t *testing.T) {
 			in.Declare("in", nil)
 			in.PublishConfirmed("in", bt.Texts("a")...)
 			r.shovelTo("exchange", "amq.fanout")
-			bt.Eventually(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
+			wait.For(t, "the message to reach one queue", func() bool { return out.Messages("out") == 1 })
 			r.wire.Break()
-			bt.Eventually(t, "the source to requeue the message", func() bool { return in.Messages("in") == 1 })
+			wait.For(t, "the source to requeue the message", func() bool { return in.Messages("in") == 1 })
 			r.moveAndMakeRoom(queues, out)
 			r.finish("")
 			out.ExpectQueue("full", "a")
@@ -276,7 +277,7 @@ func TestAQueueThatMissedAClientsMessageGetsItAfterAMove(t *testing.T) {
 				t.Fatal("the full queue took the message, want a nack")
 			}
 			r.moveAndMakeRoom(queues, out)
-			bt.Eventually(t, "the retry to be confirmed", publish)
+			wait.For(t, "the retry to be confirmed", publish)
 			if !publish() {
 				t.Error("a second retry got a nack, want it dropped as a duplicate")
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // shovelRig is a broker with a client, and with the queue "in".
@@ -55,7 +56,7 @@ func (r *shovelRig) await(state, reason string) (link httpapi.Link) {
 			r.T.Logf("the shovel's status is %+v", link)
 		}
 	}()
-	bt.Eventually(r.T, fmt.Sprintf("the state %s with the reason %q", state, reason), func() bool {
+	wait.For(r.T, fmt.Sprintf("the state %s with the reason %q", state, reason), func() bool {
 		if list := bt.Get[[]httpapi.Link](r.T, r.broker, "links"); len(list) == 1 {
 			link = list[0]
 		}
@@ -66,7 +67,7 @@ func (r *shovelRig) await(state, reason string) (link httpapi.Link) {
 
 func (r *shovelRig) awaitDeleted() {
 	r.T.Helper()
-	bt.Eventually(r.T, "the shovel to delete itself", func() bool {
+	wait.For(r.T, "the shovel to delete itself", func() bool {
 		code, _ := bt.Try(r.T, r.broker, bt.Guest, http.MethodGet, "parameters/shovel/%2F/s", "")
 		return code == http.StatusNotFound
 	})
@@ -83,7 +84,7 @@ func TestAShovelKeepsTheOrderInEachAckMode(t *testing.T) {
 		bt.ExpectRange(t, deliveries, 0, 1000)
 		bt.AwaitEmpty(t, from.broker, "in")
 		bt.Request(t, from.broker, bt.Guest, http.MethodDelete, "parameters/shovel/%2F/s", "", 204)
-		bt.Eventually(t, "the shovel's consumer to end", func() bool { return bt.Queue(t, from.broker, "in").Consumers == 0 })
+		wait.For(t, "the shovel's consumer to end", func() bool { return bt.Queue(t, from.broker, "in").Consumers == 0 })
 	}
 	bt.ExpectNoDelivery(t, "the destination", deliveries)
 }
@@ -275,7 +276,7 @@ func TestABlockedShovelHoldsFewMessagesAndStops(t *testing.T) {
 		}
 		return most
 	}
-	bt.Eventually(t, "the shovel to read ahead", func() bool { return read() > 30*size })
+	wait.For(t, "the shovel to read ahead", func() bool { return read() > 30*size })
 	bt.Queue(t, from.broker, "in")
 	if n := read(); n > 40*size {
 		t.Errorf("the shovel has read %d MiB, want about 32", n/size)

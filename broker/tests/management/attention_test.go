@@ -8,6 +8,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // The test waits for two rounds of sampling. The broker package tests redelivery loops, with injected times.
@@ -17,7 +18,7 @@ func TestAnotherBrokerSeesUnroutablePublishes(t *testing.T) {
 	others := cluster.Others(cluster.PreferredLeader(1))
 	c, asked := bt.NewClient(t, cluster.Brokers[others[0]]), cluster.Brokers[others[1]]
 	var found []httpapi.Attention
-	bt.Eventually(t, "the publishes are reported, and the history has them", func() bool {
+	wait.For(t, "the publishes are reported, and the history has them", func() bool {
 		c.Send("amq.direct", "typo", amqp091.Publishing{})
 		found = bt.Get[[]httpapi.Attention](t, asked, "attention")
 		h := bt.Get[httpapi.History](t, asked, "history/%2f")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // expectSeries waits until a metric has exactly the wanted series. Each is written as the text that
@@ -22,7 +23,7 @@ func expectSeries(t *testing.T, b *broker.Broker, name string, want ...string) {
 			t.Logf("%s has the series %q, want %q", name, got, want)
 		}
 	}()
-	bt.Eventually(t, "the wanted series of "+name, func() bool {
+	wait.For(t, "the wanted series of "+name, func() bool {
 		_, text := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", "")
 		got = nil
 		for line := range strings.Lines(text) {

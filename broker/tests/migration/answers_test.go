@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 const (
@@ -50,7 +51,7 @@ func exclusiveQueue(c bt.Client, name string) (string, <-chan amqp091.Delivery) 
 // awaitShadow waits until a subscriber's shadow is bound with exactly the given keys.
 func awaitShadow(t *testing.T, b *broker.Broker, subscriber string, keys ...string) {
 	t.Helper()
-	bt.Eventually(t, "the shadow has the keys "+strings.Join(keys, ", "), func() bool {
+	wait.For(t, "the shadow has the keys "+strings.Join(keys, ", "), func() bool {
 		var bound []string
 		for _, binding := range bt.Get[[]httpapi.Binding](t, b, "bindings") {
 			if binding.Destination == shadowPrefix+subscriber && binding.Source != "" {
@@ -103,7 +104,7 @@ func TestASubscriberHearsTheOtherSideOnce(t *testing.T) {
 		bt.Must(t, near.QueueUnbind(queue, "a.*", "events", nil))
 		awaitShadow(t, other, queue, "work")
 		bt.ValueOf[int](t)(near.QueueDelete(queue, false, false, false))
-		bt.Eventually(t, "the shadow is gone", func() bool { return !bt.HasQueue(t, other, shadowPrefix+queue) })
+		wait.For(t, "the shadow is gone", func() bool { return !bt.HasQueue(t, other, shadowPrefix+queue) })
 	})
 }
 
@@ -119,7 +120,7 @@ func TestASubscriberThatMovesCanDeclareItsQueue(t *testing.T) {
 		expectDelivery(t, heard, "7", "")
 
 		exclusiveQueue(far, "mine")
-		bt.Eventually(t, "the shadow is gone", func() bool { return !bt.HasQueue(t, other, shadowPrefix+"mine") })
+		wait.For(t, "the shadow is gone", func() bool { return !bt.HasQueue(t, other, shadowPrefix+"mine") })
 	})
 }
 
@@ -150,7 +151,7 @@ func TestAnAnswerFindsItsRequester(t *testing.T) {
 			}
 		}
 		bt.ValueOf[int](t)(requester.QueueDelete("named", false, false, false))
-		bt.Eventually(t, "the reply inbox is gone", func() bool { return !bt.HasQueue(t, other, replyPrefix+"named") })
+		wait.For(t, "the reply inbox is gone", func() bool { return !bt.HasQueue(t, other, replyPrefix+"named") })
 	})
 }
 
@@ -169,7 +170,7 @@ func TestARequestThatReturnsHasItsOwnReplyTo(t *testing.T) {
 		}
 
 		bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 204)
-		bt.Eventually(t, "the reply inbox is gone", func() bool { return !bt.HasQueue(t, other, replyPrefix+queue) })
+		wait.For(t, "the reply inbox is gone", func() bool { return !bt.HasQueue(t, other, replyPrefix+queue) })
 	})
 }
 
@@ -185,7 +186,7 @@ func TestInboxesReturnAfterALostConnection(t *testing.T) {
 
 		first := []relayConsumer{consumerOf(t, other, inbox), consumerOf(t, other, shadowPrefix+queue)}
 		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first[0].Channel.Connection), "", 204)
-		bt.Eventually(t, "both inboxes have new consumers", func() bool {
+		wait.For(t, "both inboxes have new consumers", func() bool {
 			return !slices.ContainsFunc(first, func(before relayConsumer) bool {
 				tag := consumerOf(t, other, before.Queue.Name).Tag
 				return tag == "" || tag == before.Tag
@@ -216,9 +217,9 @@ func TestAnAutoDeleteExchangeReturnsAfterALostConnection(t *testing.T) {
 		// The exchange disappears with its last binding.
 		bt.ValueOf[int](t)(far.QueueDelete(before, false, false, false))
 		var first relayConsumer
-		bt.Eventually(t, "the shadow has a consumer", func() bool { first = consumerOf(t, other, shadowPrefix+queue); return first.Tag != "" })
+		wait.For(t, "the shadow has a consumer", func() bool { first = consumerOf(t, other, shadowPrefix+queue); return first.Tag != "" })
 		bt.Request(t, other, bt.Guest, "DELETE", "connections/"+url.PathEscape(first.Channel.Connection), "", 204)
-		bt.Eventually(t, "the shadow has a new consumer", func() bool {
+		wait.For(t, "the shadow has a new consumer", func() bool {
 			tag := consumerOf(t, other, shadowPrefix+queue).Tag
 			return tag != "" && tag != first.Tag
 		})
@@ -263,13 +264,13 @@ func TestAnAlarmAtTheOldBrokerLeavesTheShadowsAlone(t *testing.T) {
 	here.Bind(listener, "b", "amq.topic")
 	awaitShadow(t, s.old, listener, "b")
 	var first relayConsumer
-	bt.Eventually(t, "the shadow has a consumer", func() bool { first = consumerOf(t, s.old, shadowPrefix+listener); return first.Tag != "" })
+	wait.For(t, "the shadow has a consumer", func() bool { first = consumerOf(t, s.old, shadowPrefix+listener); return first.Tag != "" })
 
 	setDiskLimit := func(bytes string) {
 		bt.Request(t, s.old, bt.Guest, "PUT", "broker/settings", `{"disk_free_limit":{"bytes":`+bytes+`}}`, 204)
 	}
 	setDiskLimit("1000000000000000000")
-	bt.Eventually(t, "the old broker blocks the relay", func() bool {
+	wait.For(t, "the old broker blocks the relay", func() bool {
 		here.Send("amq.topic", "a", amqp091.Publishing{Body: []byte("event")})
 		return slices.ContainsFunc(bt.Get[[]struct{ State string }](t, s.old, "connections"), func(c struct{ State string }) bool { return c.State == "blocked" })
 	})

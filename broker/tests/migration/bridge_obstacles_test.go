@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // setAlarm raises or ends a broker's disk alarm.
@@ -17,7 +18,7 @@ func setAlarm(t *testing.T, b *broker.Broker, raised bool) {
 	t.Helper()
 	limit := map[bool]int64{true: 1 << 60, false: 1}[raised]
 	bt.Request(t, b, bt.Guest, "PUT", "broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, limit), 204)
-	bt.Eventually(t, "the alarm to change", func() bool {
+	wait.For(t, "the alarm to change", func() bool {
 		code, _ := bt.Try(t, b, bt.Guest, "GET", "health/checks/alarms", "")
 		return code != 200 == raised
 	})
@@ -93,7 +94,7 @@ func TestAMessageThatIsTooLargeIsNamedAndStays(t *testing.T) {
 	bt.NewClient(t, here).ExpectQueue("jobs", "a b")
 	s.request("finish?force=true")
 	s.awaitStep(httpapi.StepDone)
-	bt.Eventually(t, "the large message to be ready again", func() bool { return there.Messages("jobs") == 1 })
+	wait.For(t, "the large message to be ready again", func() bool { return there.Messages("jobs") == 1 })
 }
 
 func TestAForeignUserIDReturnsInAHeaderAndUnflagged(t *testing.T) {
@@ -135,7 +136,7 @@ func TestOrderedAndSingleActiveQueuesWaitForTheOldConsumer(t *testing.T) {
 		bt.ExpectRange(t, deliveries, 1, 5)
 	}
 	// The bridge of an ordered queue keeps other consumers out of the old broker.
-	bt.Eventually(t, "the old broker to refuse a consumer", func() bool {
+	wait.For(t, "the old broker to refuse a consumer", func() bool {
 		ch := bt.OpenChannel(t, bt.Dial(t, s.old.AMQPAddr().String()))
 		defer ch.Close()
 		_, err := ch.Consume("ordered", "", false, false, false, false, nil)

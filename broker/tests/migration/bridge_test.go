@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // bridged returns the figures of one queue, or zero.
@@ -149,7 +150,7 @@ func TestLostAcksAreFlaggedAndCounted(t *testing.T) {
 	s.source.URIs = []string{"amqp://guest:guest@" + line.Address()}
 	s.start()
 	deliveries := here.Subscribe("jobs")
-	bt.Eventually(t, "the bridge's consumer", func() bool {
+	wait.For(t, "the bridge's consumer", func() bool {
 		return bt.ValueOf[amqp091.Queue](t)(old.QueueDeclarePassive("jobs", true, false, false, false, nil)).Consumers == 1
 	})
 	line.Set(proxy.Drops, proxy.Passes)

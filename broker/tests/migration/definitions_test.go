@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // serveExport puts a proxy before the old broker's API. The proxy answers some paths with fixed texts. The
@@ -53,7 +54,7 @@ func expectDefinitions(t *testing.T, b *broker.Broker, parts map[string]string) 
 
 func awaitDefinition(t *testing.T, b *broker.Broker, path string, want int) {
 	t.Helper()
-	bt.Eventually(t, path+" to answer "+http.StatusText(want), func() bool {
+	wait.For(t, path+" to answer "+http.StatusText(want), func() bool {
 		code, _ := bt.Try(t, b, bt.Guest, "GET", path, "")
 		return code == want
 	})
@@ -161,7 +162,7 @@ func TestAdditionsAndUnbindingsAreCopiedButDeletionsAreNot(t *testing.T) {
 	bt.Request(t, s.old, bt.Guest, "DELETE", "queues/%2f/a", "", 204)
 	bt.Request(t, s.here, bt.Guest, "DELETE", "queues/%2f/b", "", 204)
 	before := exports.Load()
-	bt.Eventually(t, "four more rounds", func() bool { return exports.Load() > before+4 })
+	wait.For(t, "four more rounds", func() bool { return exports.Load() > before+4 })
 	expectDefinitions(t, s.old, map[string]string{"queues/%2f/a": "", "queues/%2f/ours": "", "bindings/%2f/e/amq.direct/q/b/first": "first"})
 	expectDefinitions(t, s.here, map[string]string{"queues/%2f/b": "", "bindings/%2f/e/amq.direct/q/a/first": "first"})
 }

@@ -6,6 +6,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestBehaviour22DirectReplyTo(t *testing.T) {
@@ -73,7 +74,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 // nobodyWaits polls until a reply name no longer exists.
 func nobodyWaits(t testing.TB, address, name string) {
 	t.Helper()
-	bt.Within(t, bt.Timeout, name+" to be gone", func() bool {
+	wait.For(t, name+" to be gone", func() bool {
 		c := bt.OpenChannelRaw(t, address)
 		c.Send(1, &amqp.QueueDeclare{Queue: name, Passive: true})
 		if _, m := c.Method(); m.ID() == amqp.IDChannelClose {

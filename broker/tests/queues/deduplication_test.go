@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // The tests follow the README of noxdafox/rabbitmq-message-deduplication (June 2026), and the page
@@ -175,7 +176,7 @@ func TestKeysSurviveARelocationARestartAndABackup(t *testing.T) {
 		d, _, err := c.Get(queue, false)
 		bt.Must(t, err)
 		bt.Must(t, d.Ack(false))
-		bt.Eventually(t, "the ack is applied", func() bool { return bt.Queue(t, b, queue).Messages == 1 })
+		wait.For(t, "the ack is applied", func() bool { return bt.Queue(t, b, queue).Messages == 1 })
 	}
 	saved := bt.BackupOf(t, b, "")
 	for _, queue := range queues {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestBehaviourDeliveryLimit(t *testing.T) {
@@ -37,7 +38,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		back(connection, d)
 		if i < 2 {
 			// Wait for the requeue before the next step.
-			bt.Eventually(t, "the message to be requeued", func() bool { return c.Messages("q") == 2 })
+			wait.For(t, "the message to be requeued", func() bool { return c.Messages("q") == 2 })
 		}
 	}
 	d := bt.Next(t, c.Subscribe("dead"))

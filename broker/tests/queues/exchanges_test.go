@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -68,7 +69,7 @@ func checkHashedDeadLetters(t *testing.T, c bt.Client) {
 		t.Fatalf("the queues got %q and %q, want some messages in each", first, second)
 	}
 	c.PublishAll("", "dying", messages...)
-	bt.Eventually(t, "the dead letters arrive", func() bool { return c.Messages("h1")+c.Messages("h2") == 20 })
+	wait.For(t, "the dead letters arrive", func() bool { return c.Messages("h1")+c.Messages("h2") == 20 })
 	c.ExpectQueue("h1", first)
 	c.ExpectQueue("h2", second)
 }
@@ -97,7 +98,7 @@ func checkDelayedHistory(t *testing.T, c bt.Client) {
 	c.PublishAll("later", "", amqp091.Publishing{Body: []byte("tomorrow"), Headers: amqp091.Table{"x-delay": int32(86_400_000)}},
 		amqp091.Publishing{Body: []byte("soon"), Headers: amqp091.Table{"x-delay": int32(1)}})
 	c.Declare("patient", nil)
-	bt.Eventually(t, "a new binding gets the due message", func() bool {
+	wait.For(t, "a new binding gets the due message", func() bool {
 		bt.Must(t, c.QueueUnbind("patient", "", "later", nil))
 		c.Bind("patient", "", "later")
 		return c.Messages("patient") > 0

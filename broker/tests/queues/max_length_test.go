@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // declareTransient declares a queue that is in memory.
@@ -61,7 +62,7 @@ func TestBehaviourMaxLengthCountsReadyMessages(t *testing.T) {
 	// A requeued message counts as ready again. It is the oldest ready message, so it is dropped.
 	bt.Must(t, c.Cancel(first.ConsumerTag, false))
 	bt.Must(t, second.Nack(false, true))
-	bt.Eventually(t, "the requeued message to be dropped", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
+	wait.For(t, "the requeued message to be dropped", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
 	bt.Must(t, first.Ack(false))
 	c.ExpectQueue("q", "4")
 }
@@ -84,7 +85,7 @@ func TestBehaviourRejectPublish(t *testing.T) {
 			t.Errorf("%s: acked %v, want only the first", q, acked)
 		}
 		bt.Must(t, d.Nack(false, true))
-		bt.Eventually(t, "the message to be requeued", func() bool { return c.Messages(q) == 3 })
+		wait.For(t, "the message to be requeued", func() bool { return c.Messages(q) == 3 })
 		if acked := c.PublishAll("", q, bt.Texts("ggg")...); fmt.Sprint(acked) != "[false]" {
 			t.Errorf("%s: acked %v, want a nack", q, acked)
 		}

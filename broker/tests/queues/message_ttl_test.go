@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // outlast waits until a new message with the given expiration has expired. By then, the TTL of each
@@ -58,7 +59,7 @@ func TestReadyMessagesExpireBehindUnackedMessage(t *testing.T) {
 	deliveries := c.Subscribe("q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("held")}, amqp091.Publishing{Body: []byte("late")}, bt.Expiring("later", "20"))
 	held := bt.Next(t, deliveries)
-	bt.Eventually(t, "only the unacked message to remain", func() bool { return bt.Queue(t, b, "q").Messages == 1 })
+	wait.For(t, "only the unacked message to remain", func() bool { return bt.Queue(t, b, "q").Messages == 1 })
 	if c.Messages("q") != 0 {
 		t.Errorf("%d messages are ready, want 0", c.Messages("q"))
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 var byCustomer = amqp091.Table{"x-group-header": "customer"}
@@ -169,7 +170,7 @@ func keysSurviveARelocation(t *testing.T, b *broker.Broker) {
 	deliveries := c.Subscribe(queue)
 	to := 3 - bt.GroupOf(t, b, queue)
 	bt.Request(t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, to), http.StatusOK)
-	bt.Eventually(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, queue) == to })
+	wait.For(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, queue) == to })
 	c.PublishConfirmed(queue, keyed("a3")...)
 	if d, found, err := holder.Get(queue, false); found || err != nil {
 		t.Fatalf("basic.get returns %q and %v during the relocation, want nothing", d.Body, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // In this file, "5-2" means a message with priority 5 that had index 2 in its batch of published
@@ -121,7 +122,7 @@ func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 		"x-max-priority": int32(3), "x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
 	c.PublishConfirmed("q", bt.Prioritized(0, 2, 1, 2)...)
-	bt.Eventually(t, "4 dead letters to arrive", func() bool { return c.Messages("dead") == 4 })
+	wait.For(t, "4 dead letters to arrive", func() bool { return c.Messages("dead") == 4 })
 	if got := c.Take("dead", 4); got != "2-1 2-3 1-2 0-0" {
 		t.Errorf(bt.BrokenPromise+"got %s, want 2-1 2-3 1-2 0-0", got)
 	}

@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestBehaviourUnusedQueuesExpire(t *testing.T) {
@@ -99,7 +100,7 @@ func TestQueueExpiryIsSafeWithConcurrentUse(t *testing.T) {
 		cancelled := c.NotifyCancel(make(chan string, 1))
 		c.Declare(name, bt.ExpiresAfter(10))
 		declared := time.Now()
-		bt.Eventually(t, "this round's delay to pass", func() bool { return time.Since(declared) > time.Duration(2*i)*time.Millisecond })
+		wait.For(t, "this round's delay to pass", func() bool { return time.Since(declared) > time.Duration(2*i)*time.Millisecond })
 		deliveries, err := c.Consume(name, "", true, false, false, false, nil)
 		if err != nil {
 			if !strings.Contains(err.Error(), "no queue '"+name+"'") {

@@ -13,6 +13,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // These tests follow RabbitMQ 4.3's documentation: the page "Priority Support in Queues", and the
@@ -125,7 +126,7 @@ func testLateAck(t *testing.T, b *broker.Broker) {
 	bt.Must(t, first.Nack(false, true))
 	bt.Must(t, second.Ack(true))
 	c.PublishRange("late", 2, 3) // The channel is still open.
-	bt.Eventually(t, "the new consumer to keep both messages, and the queue to count one timeout", func() bool {
+	wait.For(t, "the new consumer to keep both messages, and the queue to count one timeout", func() bool {
 		q := bt.Queue(t, b, "late")
 		return q.Unacked == 2 && q.Ready == 1 && q.ConsumerTimeouts == 1
 	})
@@ -180,7 +181,7 @@ func testTimeoutOfFrozenClient(t *testing.T, b *broker.Broker) {
 	for range n {
 		c.PublishConfirmed("frozen", amqp091.Publishing{Body: make([]byte, 1<<20)})
 	}
-	bt.Eventually(t, "all messages to return", func() bool { return c.Messages("frozen") == n })
+	wait.For(t, "all messages to return", func() bool { return c.Messages("frozen") == n })
 }
 
 // The delayed message is the first one with a priority. After the timeout, both messages pause for
@@ -194,11 +195,11 @@ func testTimeoutWithOtherFeatures(t *testing.T, b *broker.Broker) {
 		amqp091.Publishing{Body: []byte("plain"), Headers: amqp091.Table{"key": "a"}},
 		amqp091.Publishing{Body: []byte("urgent"), Priority: 9, Headers: amqp091.Table{"key": "b", "x-delay": int32(20)}})
 	ready := func() bool { return c.Messages("all") == 2 }
-	bt.Eventually(t, "the delayed message to be due", ready)
+	wait.For(t, "the delayed message to be due", ready)
 	slow := consumeAndHold(c, "all", timesOut)
 	bt.ExpectMessages(t, "all", []string{bt.Marked(bt.Next(t, slow.deliveries)), bt.Marked(bt.Next(t, slow.deliveries))}, []string{"urgent", "plain"})
 	slow.expectCancel()
-	bt.Eventually(t, "both messages to end their pause", func() bool { return ready() && bt.Queue(t, b, "all").Retried == 2 })
+	wait.For(t, "both messages to end their pause", func() bool { return ready() && bt.Queue(t, b, "all").Retried == 2 })
 	bt.ExpectMessages(t, "all", strings.Fields(c.Take("all", 3)), []string{"urgent*", "plain*"})
 }
 
@@ -244,7 +245,7 @@ func testShovelHasNoTimeout(t *testing.T, b *broker.Broker) {
 	c.PublishRange("source", 1, 2)
 	const shovel = `{"value":{"src-uri":"amqp://","src-queue":"source","dest-uri":"amqp://","dest-queue":"full"}}`
 	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/s", shovel, http.StatusCreated)
-	bt.Eventually(t, "the shovel to take the message", func() bool { return c.Messages("source") == 0 })
+	wait.For(t, "the shovel to take the message", func() bool { return c.Messages("source") == 0 })
 	awaitLongerTimeout(c)
 	if n := bt.Queue(t, b, "source").ConsumerTimeouts; n != 0 {
 		t.Errorf("the shovel timed out %d times, want 0", n)
@@ -313,7 +314,7 @@ func TestTimeoutAndPrioritiesOutliveTheLeader(t *testing.T) {
 	})
 	bt.Request(t, b, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"work","definition":{"consumer-timeout":100}}`, http.StatusCreated)
 	slow.expectCancel()
-	bt.Eventually(t, "the messages to reach the new group", func() bool { return c.Messages("work") == 3 })
+	wait.For(t, "the messages to reach the new group", func() bool { return c.Messages("work") == 3 })
 	bt.Request(t, b, bt.Guest, "DELETE", "policies/%2f/p", "", http.StatusNoContent)
 	bt.ExpectMessages(t, "work", strings.Fields(c.Take("work", 9)), []string{"9*", "none*", "0*"})
 }
