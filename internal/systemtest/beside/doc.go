@@ -1,3 +1,3 @@
 // Package beside checks that MirrorMQ and RabbitMQ answer the same requests alike. The tests run
-// against MirrorMQ by default, and against RabbitMQ with `make rabbitmq`.
+// against MirrorMQ by default, and against RabbitMQ with `make suite NAME=rabbitmq`.
 package beside

@@ -6,6 +6,6 @@
 // their names only after a delay.
 //
 // Everything runs in private namespaces that vanish when the test exits for any reason, so the
-// machine's network is not touched. That needs root, iproute2 and nftables. `make hosts` runs the
+// machine's network is not touched. That needs root, iproute2 and nftables. `make suite NAME=hosts` runs the
 // tests; a plain `go test` skips them.
 package hosts

@@ -293,6 +293,6 @@ func (b *bed) changesOfLeaders() int {
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {
-		t.Skip(`skipped: this test runs only with -long, for example in "make hosts"`)
+		t.Skip(`skipped: this test runs only with -long, for example in "make suite NAME=hosts"`)
 	}
 }

@@ -8,6 +8,6 @@
 // containers of a compose file with the test, so the test is a client on another host. All of this
 // happens in private namespaces, which vanish with the test.
 //
-// This Go package has only tests, which `make image` runs as root. If the tests can't run, they are
+// This Go package has only tests, which `make suite NAME=image` runs as root. If the tests can't run, they are
 // skipped. With CI=true they fail instead.
 package image

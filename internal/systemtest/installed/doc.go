@@ -8,6 +8,6 @@
 // a private in-memory overlay that vanishes when the test exits. If MirrorMQ is already installed,
 // the test does nothing.
 //
-// This Go package has only tests, which `make installed` runs. If the tests can't run, they are
+// This Go package has only tests, which `make suite NAME=installed` runs. If the tests can't run, they are
 // skipped. With CI=true they fail instead.
 package installed

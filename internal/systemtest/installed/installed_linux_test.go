@@ -28,7 +28,7 @@ const (
 // TestAnAdministratorInstallsUpdatesAndRemoves.
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: run this test with make installed")
+		t.Skip("skipped: run this test with make suite NAME=installed")
 	}
 	if lacks := missing(); lacks != "" {
 		systemtest.Impossible(t, lacks)

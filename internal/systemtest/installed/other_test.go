@@ -10,7 +10,7 @@ import (
 
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: run this test with make installed")
+		t.Skip("skipped: run this test with make suite NAME=installed")
 	}
 	systemtest.Impossible(t, "this system is not Debian")
 }

@@ -41,7 +41,7 @@ type contender struct {
 // confirm. The rounds alternate, so that a noisy minute hits all three.
 func TestMeasureShovels(t *testing.T) {
 	if !*speed {
-		t.Skip("this test takes two minutes: run make shovel-speed")
+		t.Skip("this test takes two minutes: run make measure NAME=shovel-speed")
 	}
 	rabbit := peer.RabbitMQ(t)
 	rabbit.Frugal = false

@@ -38,7 +38,7 @@ func TestAMigrationKeepsEveryMessage(t *testing.T) {
 
 func TestEachSideIsKilledInEachStep(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipped: runs with make migration PLAY=all")
+		t.Skip("skipped: runs with make suite NAME=migration PLAY=all")
 	}
 	t.Parallel()
 	for _, victim := range []side{oldSide, newSide} {

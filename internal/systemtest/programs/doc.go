@@ -1,7 +1,7 @@
 // Package programs tests the programs of docs/first-program.md against a real broker. It takes their
 // source and their commands from the page, so the page can't differ from the tested code.
 //
-// Run the tests with "make first-programs". As root on Debian, they install missing languages and
+// Run the tests with "make suite NAME=first-programs". As root on Debian, they install missing languages and
 // libraries. Otherwise they skip the affected languages and say why. With CI=true they fail instead
 // of skipping.
 package programs

@@ -9,6 +9,6 @@
 // more messages, pauses the broker, and copies the device. The copy must have every record that the
 // log counts as durable, and a broker that starts on the copy must have every confirmed message.
 //
-// The package has only tests, which mount file systems as root on Linux: `make storage`. If the
+// The package has only tests, which mount file systems as root on Linux: `make suite NAME=storage`. If the
 // tests can't run, they are skipped; with CI=true they fail instead.
 package storagetest

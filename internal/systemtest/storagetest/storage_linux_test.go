@@ -33,7 +33,7 @@ func data(dir string) string { return filepath.Join(dir, "data") }
 
 func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 	if *rounds == 0 {
-		t.Skip("skipped: make storage runs it")
+		t.Skip("skipped: make suite NAME=storage runs it")
 	}
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -54,7 +54,7 @@ func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 // messages. A broker can also restart on the full file system.
 func TestConsumersDrainAFullFileSystem(t *testing.T) {
 	if *rounds == 0 {
-		t.Skip("skipped: make storage runs it")
+		t.Skip("skipped: make suite NAME=storage runs it")
 	}
 	for name, killed := range map[string]bool{"without a restart": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 // majority running; some hit two brokers or all of them.
 func TestRandomFaults(t *testing.T) {
 	if *chaos == 0 {
-		t.Skip("skipped: runs with -chaos DURATION (make chaos)")
+		t.Skip("skipped: runs with -chaos DURATION (make suite NAME=chaos)")
 	}
 	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*copies, *brokers)))
 	until := time.Now().Add(*chaos)

@@ -17,13 +17,13 @@
 // broker's consumers held may go to other consumers.
 //
 // `go test ./internal/systemtest/testcluster` runs each fault once, briefly. The flags are:
-//   - -long runs the faults for longer (make faults);
+//   - -long runs the faults for longer (make suite NAME=faults);
 //   - -rounds sets how often all brokers are killed at once;
-//   - -chaos 2m runs random faults for that time (make chaos DURATION=2m);
-//   - -measure prints how long clients stall (make standstill);
-//   - -catchup prints how clients are affected while a mirror catches up (make catchup);
-//   - -two-sites cuts two federated clusters apart (make two-sites);
-//   - -joins adds brokers under load (make members).
+//   - -chaos 2m runs random faults for that time (make suite NAME=chaos DURATION=2m);
+//   - -measure prints how long clients stall (make measure NAME=standstill);
+//   - -catchup prints how clients are affected while a mirror catches up (make measure NAME=catchup);
+//   - -two-sites cuts two federated clusters apart (make suite NAME=two-sites);
+//   - -joins adds brokers under load (make suite NAME=members).
 //
 // A Solo is one standalone broker, for the suites crashtest and storagetest. Its Ledger also checks that a
 // message whose ack is synced never comes back, and that even requeued messages come in order.

@@ -156,7 +156,7 @@ func (r *run) history(b *Broker) (seen []Promotion) {
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {
-		t.Skip("skipped: runs with -long (make faults)")
+		t.Skip("skipped: runs with -long (make suite NAME=faults)")
 	}
 }
 

@@ -26,7 +26,7 @@ var grows = flag.Int("grows", 0, "how often to grow one broker to five and repla
 // run throughout.
 func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 	if *grows == 0 {
-		t.Skip("skipped: runs with -grows N (make members)")
+		t.Skip("skipped: runs with -grows N (make suite NAME=members)")
 	}
 	for round := range *grows {
 		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {

@@ -39,7 +39,7 @@ var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator
 // after it began to join, while it receives a copy of a group, and while it sends such a copy.
 func TestBrokersJoinUnderLoad(t *testing.T) {
 	if *joins == 0 {
-		t.Skip("skipped: runs with -joins N (make members)")
+		t.Skip("skipped: runs with -joins N (make suite NAME=members)")
 	}
 	for round := range *joins {
 		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {

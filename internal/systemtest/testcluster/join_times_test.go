@@ -61,7 +61,7 @@ func (b backlog) awaitRoom(t *testing.T, dir string) {
 // with the whole backlog. The test fails on lost or duplicated messages, but never because of timings.
 func TestMeasureJoining(t *testing.T) {
 	if !*joinTimes {
-		t.Skip("skipped: this measurement runs only with -join-times (make joining)")
+		t.Skip("skipped: this measurement runs only with -join-times (make measure NAME=joining)")
 	}
 	for _, b := range []backlog{{0, 1024}, {1_000_000, 1024}, {1_000_000, 100}, {10_000_000, 100}} {
 		t.Run(b.String(), func(t *testing.T) {

@@ -22,7 +22,7 @@ const (
 	longestStarvedPause = 2 * time.Second
 )
 
-// TestMeasureStarvedBrokers implements `make starved`. The brokers share a small CPU quota with busy
+// TestMeasureStarvedBrokers implements `make measure NAME=starved`. The brokers share a small CPU quota with busy
 // loops. The clients run outside that quota, as if they were on another machine.
 func TestMeasureStarvedBrokers(t *testing.T) {
 	if *starved == 0 {

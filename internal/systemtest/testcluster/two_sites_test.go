@@ -32,7 +32,7 @@ type sitePair [2]*site
 
 func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 	if !*twoSites {
-		t.Skip("skipped: runs with -two-sites (make two-sites)")
+		t.Skip("skipped: runs with -two-sites (make suite NAME=two-sites)")
 	}
 	var args []string
 	if *atLeastOnce {

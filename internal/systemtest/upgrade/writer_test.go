@@ -26,7 +26,7 @@ const maxArchive = 400 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
 	if *release == "" {
-		t.Skip("skipped: run it for a release with make released BINARY=path RELEASE=name")
+		t.Skip("skipped: run it for a release with make released MIRRORMQ=path RELEASE=name")
 	}
 	if os.Getenv("MIRRORMQ") == "" {
 		t.Fatal("MIRRORMQ is empty, want the path of the release's binary")

@@ -9,7 +9,7 @@ import { type Broker, tasks } from "./daily";
 import { type Effort, listen } from "./effort";
 
 function variable(name: string): string {
-  return process.env[name] ?? assert.fail(`${name} is not set: run make page-tasks`);
+  return process.env[name] ?? assert.fail(`${name} is not set: run make measure NAME=page-tasks`);
 }
 
 const backlogs = { mails: 12, metrics: 5, orders: 3, payments: 2, reports: 20 };
