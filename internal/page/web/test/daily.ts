@@ -20,7 +20,8 @@ export interface Task {
   check: (broker: Broker, page: Page) => Promise<unknown>;
 }
 
-const link = (page: Page, name: string) => page.getByRole("link", { name, exact: true });
+const queuesTab = /^Queues( and Streams)?$/; // RabbitMQ 3.10 has the shorter name.
+const link = (page: Page, name: string | RegExp) => page.getByRole("link", { name, exact: true });
 const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
 const queueRow = (page: Page, name: string) =>
   page
@@ -28,7 +29,7 @@ const queueRow = (page: Page, name: string) =>
     .getByRole("row")
     .filter({ has: link(page, name) });
 
-async function follow(page: Page, ...names: string[]): Promise<void> {
+async function follow(page: Page, ...names: (string | RegExp)[]): Promise<void> {
   for (const name of names) await link(page, name).click();
 }
 
@@ -63,7 +64,7 @@ export const tasks: Task[] = [
     name: "find the queue with the biggest backlog",
     ours: (page) => page.getByRole("table", { name: "Queues" }).getByRole("button", { name: "Ready" }).click(),
     rabbit: async (page) => {
-      await follow(page, "Queues");
+      await follow(page, queuesTab);
       const ready = page.locator('a[sort="messages_ready"]');
       await ready.click();
       await ready.filter({ hasText: "△" }).click();
@@ -77,7 +78,7 @@ export const tasks: Task[] = [
     name: "look at a queue's next message",
     ours: (page) => queueRow(page, "payments").getByTitle("Look at the messages").click(),
     rabbit: async (page) => {
-      await follow(page, "Queues", "payments");
+      await follow(page, queuesTab, "payments");
       await unfold(page, "Get messages");
       await button(page, "Get Message(s)").click();
     },
@@ -93,7 +94,7 @@ export const tasks: Task[] = [
       await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
     },
     rabbit: async (page) => {
-      await follow(page, "Queues", "mails");
+      await follow(page, queuesTab, "mails");
       await unfold(page, "Purge");
       await button(page, "Purge Messages").click();
     },
@@ -110,7 +111,7 @@ export const tasks: Task[] = [
       await write(page.getByLabel("Message TTL"), "1m\tdead\n");
     },
     rabbit: async (page) => {
-      await follow(page, "Queues");
+      await follow(page, queuesTab);
       await write((await unfold(page, "Add a new queue")).locator('[name="name"]'), "invoices");
       await addArgument(page, "#/queues", "Message TTL", "60000");
       await addArgument(page, "#/queues", "Dead letter exchange", "dead\n");
@@ -166,7 +167,7 @@ export const tasks: Task[] = [
       await type(page, "test\tregion\teu\n");
     },
     rabbit: async (page) => {
-      await follow(page, "Queues", "audit");
+      await follow(page, queuesTab, "audit");
       const section = await unfold(page, "Publish message");
       await write(section.locator("textarea"), "test");
       await write(section.locator('[name="headers_1_mfkey"]'), "region\teu\n");
@@ -184,7 +185,7 @@ export const tasks: Task[] = [
       await button(page, "Retry").click();
     },
     rabbit: async (page) => {
-      await follow(page, "Queues", "orders.dead");
+      await follow(page, queuesTab, "orders.dead");
       await write((await unfold(page, "Move messages")).locator('[name="dest-queue"]'), "orders\n");
     },
     check: async (broker) => {
@@ -200,7 +201,7 @@ export const tasks: Task[] = [
       await page.getByRole("dialog").getByRole("button", { name: "Close the connection" }).click();
     },
     rabbit: async (page) => {
-      await follow(page, "Queues", "shipping");
+      await follow(page, queuesTab, "shipping");
       await (await unfold(page, "Consumers")).locator('a[href^="#/channels/"]').click();
       await page.locator('#main a[href^="#/connections/"]').click();
       await unfold(page, "Close this connection");
