@@ -142,7 +142,7 @@ type Config struct {
 	OnCutOff func(*Broker)
 	// Clock is the wall clock. After a restart, the broker uses it to measure the downtime, during which
 	// no broker ran. The downtime counts towards the expiry of messages and producers. A running broker
-	// measures elapsed time, not wall-clock time. Default: time.Now.
+	// measures elapsed time, not wall-clock time. Backups are dated and restored by Clock. Default: time.Now.
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger

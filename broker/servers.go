@@ -66,6 +66,7 @@ func (b *Broker) components() management.Components {
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
+			Clock: b.config.Clock,
 		}),
 		Messages: b.newMessages(),
 	}

@@ -51,7 +51,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	head := backup.Head{Created: time.Now().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
+	head := backup.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
 	if selected.Vhost != "" {
 		head.Vhost = &selected.Vhost
 	}

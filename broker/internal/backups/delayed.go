@@ -24,7 +24,7 @@ func checkDelayed(level uint64, head *backup.Head) error {
 func (e *enqueuer) appendState(ops []byte, c *backup.Copy, group entry.GroupID) ([]byte, error) {
 	retry := queue.RetryState{Acquired: c.Acquired}
 	if c.Retry {
-		retry.Pause = max(time.Until(time.UnixMilli(c.Due)), 0)
+		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
 	}
 	if retry != (queue.RetryState{}) && e.Metadata.FormatLevel() >= topology.FeatureLevel {
 		ops = queue.AppendRetryState(ops, retry)
@@ -45,7 +45,7 @@ func (e *enqueuer) clockOf(group entry.GroupID) (int64, error) {
 	}
 	ctx, cancel := e.CallContext(e.context)
 	defer cancel()
-	ahead, err := e.Gateways.Get(group).Ahead(ctx, func(context.Context) (time.Time, error) { return time.Now(), nil })
+	ahead, err := e.Gateways.Get(group).Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock(), nil })
 	if err != nil {
 		return 0, fmt.Errorf("group %d: %w", group, err)
 	}

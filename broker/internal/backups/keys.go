@@ -21,7 +21,7 @@ func (e *enqueuer) addKeys(encoded []byte, made time.Time) error {
 		return nil
 	}
 	keys.Queue = to.id
-	keys.Age(time.Since(made))
+	keys.Age(e.Clock().Sub(made))
 	s := e.pendingFor(to.group, to.quorum)
 	if s.Ops = queue.AppendRemember(s.Ops, &keys, 0); len(s.Ops) >= submissionBytes {
 		return e.submit(to.group)

@@ -22,6 +22,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
@@ -47,6 +48,8 @@ type Config struct {
 	Bodies         *bodies.Source
 	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they are not.
 	Alarm func() string
+	// Clock is the wall clock, by which a backup is dated and restored messages are due.
+	Clock func() time.Time
 	// CallContext bounds how long a change may wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 }
