@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/peer"
+	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -74,10 +75,9 @@ func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
 }
 
 func TestADeadPortIsAnError(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	dead, err := freeport.Addresses(1)
 	testsupport.Must(t, err)
-	url := "amqp://guest:guest@" + listener.Addr().String() + "/"
-	_ = listener.Close()
+	url := "amqp://guest:guest@" + dead[0] + "/"
 	for name, client := range drivers {
 		if _, err := client.OpenPublisher(url, driver.Route{}, nil); err == nil {
 			t.Errorf("%s: OpenPublisher succeeded on a closed port", name)

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"crypto/tls"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
@@ -40,10 +40,9 @@ func addressed(t *testing.T, config broker.Config) (run func(line string, code i
 	if config.HTTPS != "" {
 		places = append(places, "{HTTPS}", b.HTTPSAddr().String())
 	}
-	dead, err := net.Listen("tcp", "127.0.0.1:0")
+	dead, err := freeport.Addresses(1)
 	testsupport.Must(t, err)
-	_ = dead.Close()
-	places = append(places, "{DEAD}", dead.Addr().String())
+	places = append(places, "{DEAD}", dead[0])
 	fill := strings.NewReplacer(places...).Replace
 	return func(line string, code int, texts ...string) clitest.Result {
 		t.Helper()

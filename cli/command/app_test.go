@@ -3,7 +3,6 @@ package command
 import (
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -105,10 +105,9 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 }
 
 func TestCommandsReportAnUnreachableBroker(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	dead, err := freeport.Addresses(1)
 	testsupport.Must(t, err)
-	address := l.Addr().String()
-	_ = l.Close()
+	address := dead[0]
 	clitest.Run(t, "", "publish", "q", "x", "--url", "amqp://"+address+",amqp://"+address).
 		Want(t, exit.Connect, "cannot connect to "+address, "hint: is the broker running?")
 	clitest.Run(t, "", "status", "--api", "http://"+address).Want(t, exit.Connect, "cannot reach "+address, "hint: is the broker running")

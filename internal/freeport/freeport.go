@@ -28,7 +28,7 @@ func On(host string, n int) ([]string, error) {
 		if try >= tries {
 			return nil, fmt.Errorf("no free ports from %d to %d: %w", lowest, highest, last)
 		}
-		address, err := reserve(net.JoinHostPort(host, strconv.Itoa(lowest+rand.IntN(highest-lowest))))
+		address, err := Reserve(net.JoinHostPort(host, strconv.Itoa(lowest+rand.IntN(highest-lowest))))
 		if err != nil {
 			last = err
 			continue
@@ -41,9 +41,9 @@ func On(host string, n int) ([]string, error) {
 // reservation is the time that a process has to start listening on its address.
 const reservation = 2 * time.Minute
 
-// reserve checks that a TCP address is free. It binds the UDP port with the same number as a lock, so
+// Reserve checks that a TCP address is free. It binds the UDP port with the same number as a lock, so
 // that no call in any process picks the address again during the reservation.
-func reserve(address string) (string, error) {
+func Reserve(address string) (string, error) {
 	lock, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return "", err

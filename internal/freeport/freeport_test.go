@@ -7,7 +7,7 @@ func TestAnAddressIsNotPickedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := reserve(addresses[0]); err == nil {
+	if again, err := Reserve(addresses[0]); err == nil {
 		t.Errorf("%s was reserved twice", again)
 	}
 }

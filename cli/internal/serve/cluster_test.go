@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,6 +22,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // localBrokers is a running "mirrormq cluster" command.
@@ -291,14 +294,26 @@ func TestBrokersDoNotOutliveTheirParent(t *testing.T) {
 	}
 }
 
+// holdPort listens on a port. It also reserves the port that the command will suggest instead, so that
+// neither the kernel nor another test gives that one away.
+func holdPort(t *testing.T) int {
+	for {
+		free, err := freeport.Addresses(1)
+		testsupport.Must(t, err)
+		port := int(netip.MustParseAddrPort(free[0]).Port())
+		if _, err := freeport.Reserve("127.0.0.1:" + strconv.Itoa(port+100)); err != nil {
+			continue
+		}
+		held, err := net.Listen("tcp", free[0])
+		testsupport.Must(t, err)
+		t.Cleanup(func() { _ = held.Close() })
+		return port
+	}
+}
+
 func TestAClusterChecksThatItsPortsAreFree(t *testing.T) {
 	t.Parallel()
-	held, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = held.Close() }()
-	port := held.Addr().(*net.TCPAddr).Port
+	port := holdPort(t)
 	data := filepath.Join(t.TempDir(), "a b")
 	args := []string{"cluster", "--brokers", "1", "--data", data, "--amqp-port", strconv.Itoa(port), "--http-port", "0", "--backbone-port", "0"}
 	r := clitest.Run(t, "", append(args, "--", "--log-level", "debug")...).Want(t, exit.Failure, fmt.Sprintf("mirrormq: port %d is taken", port))

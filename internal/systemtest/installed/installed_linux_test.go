@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -187,24 +188,15 @@ func pack(t *testing.T, dir string, more ...string) {
 // default ports. It returns the URL for clients.
 func chooseAddresses(t *testing.T) (url string) {
 	t.Helper()
-	var lines strings.Builder
-	var listeners []net.Listener
-	for _, key := range []string{"amqp", "http"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		testsupport.Must(t, err)
-		listeners = append(listeners, l)
-		fmt.Fprintf(&lines, "%s: %s\n", key, l.Addr())
-	}
-	for _, l := range listeners {
-		l.Close()
-	}
+	free, err := freeport.Addresses(2)
+	testsupport.Must(t, err)
 	f, err := os.OpenFile(configuration, os.O_APPEND|os.O_WRONLY, 0)
 	if err == nil {
-		_, err = f.WriteString(lines.String())
+		_, err = fmt.Fprintf(f, "amqp: %s\nhttp: %s\n", free[0], free[1])
 		err = errors.Join(err, f.Close())
 	}
 	testsupport.Must(t, err)
-	return "amqp://guest:guest@" + listeners[0].Addr().String()
+	return "amqp://guest:guest@" + free[0]
 }
 
 // publish publishes messages to a queue with the installed command.
