@@ -47,7 +47,8 @@ import (
 //	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
 //	    the exchange types in exchange_kind.go, history queues (history.go), and gateway.MsgBrowse
 //	    deduplication: its queue settings and policies, queue.Deduplicated and queue.Remember
-const FormatLevel = 3
+//	4   release 0.4.0:
+const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
 // deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
