@@ -57,6 +57,11 @@ type backlogCursor struct {
 	delayed *delayedCursor // not nil if the cursor iterates over the queue's delayed messages instead
 }
 
+// KeepQueues removes the queues that the function rejects from a snapshot that is meant for Backlog.
+func (s *Snapshot) KeepQueues(keep func(entry.QueueID) bool) {
+	s.queues = slices.DeleteFunc(s.queues, func(q queueImage) bool { return !keep(q.id) })
+}
+
 // Backlog returns a reader for the queues that the given function accepts, or for all queues if that
 // function is nil. Remaining TTLs are measured from the given time, in Unix nanoseconds. The reader
 // consumes the snapshot and frees messages as it reads them.

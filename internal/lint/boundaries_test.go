@@ -80,7 +80,7 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 var values = []string{
 	"alarms.Resources", "answers.Exchange", "backups.Options", "bridge.Counts", "bridge.Side", "bridge.Status", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
-	"gateway.Applied", "gateway.BacklogSize", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
+	"gateway.Applied", "gateway.BacklogPart", "gateway.BacklogSize", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
 	"copier.Export", "copier.Result", "links.Attempt", "links.End", "links.Outgoing", "links.Pump", "links.Spec",
 	"links.NewMove", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.Defaults", "queueargs.PublishOptions", "queueargs.Restored",

@@ -48,6 +48,7 @@ import (
 //	    the exchange types in exchange_kind.go, history queues (history.go), and gateway.MsgBrowse
 //	    deduplication: its queue settings and policies, queue.Deduplicated and queue.Remember
 //	4   release 0.4.0:
+//	    gateway.BacklogPart in MsgCopy
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/backup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -22,33 +24,27 @@ import (
 // these queues, so a backup does not count them among the queues that it leaves out.
 const replyQueues = "amq.rabbitmq.reply-to."
 
+// A backup captures the groups again if a queue has switched groups meanwhile.
+const captureAttempts, capturePause = 10, 300 * time.Millisecond
+
+var errSwitched = fmt.Errorf("%w: queues keep moving to other groups: try again when they have arrived", httpapi.ErrRefused)
+
 // Backup writes a backup of the selection to w while the cluster keeps running. If an error occurs
 // after writing has begun, Backup also writes the error to w, which marks the backup as invalid.
 //
 // Errors: httpapi.ErrNotFound, httpapi.ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
-	if err := s.catchUp(ctx); err != nil {
-		return err
+	backlogs, err := s.captureAll(ctx, selected)
+	for attempt := 1; errors.Is(err, errSwitched) && attempt < captureAttempts && base.Sleep(ctx, capturePause) == nil; attempt++ {
+		backlogs, err = s.captureAll(ctx, selected)
 	}
-	groups, err := s.groupsOf(selected)
-	if err != nil {
-		return err
-	}
-	backlogs, err := s.captureInOrder(ctx, groups, selected)
-	defer func() {
-		for _, b := range backlogs {
-			b.Close()
-		}
-	}()
+	defer closeAll(backlogs)
 	switch {
 	case errors.Is(err, queuegroup.ErrCapturing):
 		return fmt.Errorf("%w: another backup is under way", httpapi.ErrRefused)
 	case errors.Is(err, bodies.ErrNoCopy):
 		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask another broker: %w", httpapi.ErrRefused, err)
 	case err != nil:
-		return err
-	}
-	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
 	head := backup.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
@@ -105,45 +101,94 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 	return groups, err
 }
 
-// captureInOrder captures the groups' backlogs, that is, the messages now in their selected queues.
-// If a queue is being relocated, its former group is captured before its new group, so that a
-// message in transit between the two groups is in at least one capture.
-func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
-	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
+// captureAll captures the backlogs, that is, the messages now in the selected queues. Afterwards the
+// local topology has all captured queues. If a queue has switched groups meanwhile, its messages may
+// have passed between two captures, so the error is errSwitched.
+func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]bodies.Backlog, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	var queues []*topology.Queue
+	s.Metadata.View(func(state *topology.State) { queues = state.UnsortedQueues() })
+	queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return !selected.Has(q.Vhost, q.Name) })
+	groups, err := s.groupsOf(selected)
+	if err != nil {
+		return nil, err
+	}
+	backlogs, err := s.captureInOrder(ctx, groups, selected, queues)
+	if err == nil {
+		err = s.catchUp(ctx)
+	}
 	s.Metadata.View(func(state *topology.State) {
-		for _, q := range state.Relocating() {
-			if q.Former != 0 {
-				left[q.Group] = append(left[q.Group], q.Former)
+		for _, q := range queues {
+			if now := state.QueueByID(q.ID); err == nil && now != nil && now.Group != q.Group {
+				err = errSwitched
 			}
 		}
 	})
-	for len(groups) > 0 {
+	if err != nil {
+		closeAll(backlogs)
+		return nil, err
+	}
+	return backlogs, nil
+}
+
+func closeAll(backlogs []bodies.Backlog) {
+	for _, b := range backlogs {
+		b.Close()
+	}
+}
+
+// captureInOrder captures a relocated queue in its former group before it captures the queue in its new
+// group. So a message in transit is in at least one capture, and the older messages come first. If
+// queues move in a circle, no order of whole groups does that. Each remaining group is then captured
+// in two parts: first the queues that leave it, and then the rest.
+func (s *Store) captureInOrder(
+	ctx context.Context, groups []entry.GroupID, selected topology.Selection, queues []*topology.Queue,
+) (backlogs []bodies.Backlog, err error) {
+	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
+	leaving := make(map[entry.GroupID][]entry.QueueID)
+	for _, q := range queues {
+		if q.Former != 0 {
+			left[q.Group], leaving[q.Former] = append(left[q.Group], q.Former), append(leaving[q.Former], q.ID)
+		}
+	}
+	for len(groups) > 0 && err == nil {
 		waits := func(g entry.GroupID) bool {
 			return slices.ContainsFunc(left[g], func(from entry.GroupID) bool { return slices.Contains(groups, from) })
 		}
 		now, later := slices.DeleteFunc(slices.Clone(groups), waits), slices.DeleteFunc(slices.Clone(groups), func(g entry.GroupID) bool { return !waits(g) })
 		if len(now) == 0 {
-			return backlogs, fmt.Errorf("%w: queues are being relocated between groups %v in both directions: try again in a minute", httpapi.ErrRefused, groups)
+			break
 		}
-		some, err := s.capture(ctx, now, selected)
-		if backlogs = append(backlogs, some...); err != nil {
-			return backlogs, err
-		}
+		backlogs, err = s.capture(ctx, backlogs, now, selected, nil, false)
 		groups = later
 	}
-	return backlogs, nil
+	if len(groups) > 0 && err == nil && s.Metadata.FormatLevel() < 4 {
+		err = fmt.Errorf("%w: queues are moving between groups %v in both directions: try again later, or upgrade all brokers", httpapi.ErrRefused, groups)
+	}
+	for _, onlyLeaving := range []bool{true, false} {
+		if err == nil {
+			backlogs, err = s.capture(ctx, backlogs, groups, selected, leaving, onlyLeaving)
+		}
+	}
+	return backlogs, err
 }
 
-// capture captures the groups' backlogs concurrently. On an error it still returns the backlogs
-// that were captured.
-func (s *Store) capture(ctx context.Context, groups []entry.GroupID, selected topology.Selection) ([]bodies.Backlog, error) {
+// capture captures one part of each group concurrently, and appends the backlogs to dst. On an error it
+// still appends the backlogs that were captured.
+func (s *Store) capture(
+	ctx context.Context, dst []bodies.Backlog, groups []entry.GroupID, selected topology.Selection,
+	leaving map[entry.GroupID][]entry.QueueID, onlyLeaving bool,
+) ([]bodies.Backlog, error) {
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup
 	for i, id := range groups {
-		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected) })
+		part := gateway.BacklogPart{Leaving: slices.Sorted(slices.Values(leaving[id])), OnlyLeaving: onlyLeaving}
+		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected, part) })
 	}
 	capturing.Wait()
-	return slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil }), errors.Join(errs...)
+	return append(dst, slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil })...), errors.Join(errs...)
 }
 
 func (s *Store) write(ctx context.Context, out *backup.Writer, backlogs []bodies.Backlog) error {

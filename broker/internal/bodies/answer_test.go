@@ -8,7 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -61,7 +60,7 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 // Regression test: the returned error used to wrap a nil error, so it did not state a cause.
 func TestABacklogWithoutItsSizeIsMalformed(t *testing.T) {
 	s := scriptedSource(func(m *gateway.Message) []*gateway.Message { return []*gateway.Message{gateway.NewPiece(m, 0, 0, nil)} })
-	if _, err := s.captureElsewhere(t.Context(), 1, 1, topology.Selection{}); !errors.Is(err, gateway.ErrMalformed) {
+	if _, err := s.captureElsewhere(t.Context(), 1, gateway.CopyRequest{Index: 1}); !errors.Is(err, gateway.ErrMalformed) {
 		t.Errorf("opening the backlog returned %v, want ErrMalformed", err)
 	}
 }

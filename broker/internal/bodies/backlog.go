@@ -36,7 +36,7 @@ const (
 // Backlog returns the current messages of a group's selected queues, including all messages that
 // were confirmed before the call. It reads the local copy of the group if that copy has caught up.
 // If not, it reads another broker's copy. The group keeps running meanwhile.
-func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection) (Backlog, error) {
+func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection, part gateway.BacklogPart) (Backlog, error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
 		return nil, fmt.Errorf("no gateway to group %d", id)
@@ -48,25 +48,26 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topolog
 	if err != nil {
 		return nil, fmt.Errorf("group %d has no leader that a majority follows: %w", id, err)
 	}
-	b, err := s.captureHere(ctx, id, o.Index, selected)
+	r := gateway.CopyRequest{Index: o.Index, Selected: selected, Part: part}
+	b, err := s.captureHere(ctx, id, r)
 	if err == nil || errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
 		return b, err
 	}
-	return s.captureElsewhere(ctx, id, o.Index, selected)
+	return s.captureElsewhere(ctx, id, r)
 }
 
 // ErrNoCopy is returned when this broker has no copy of a group and can't ask another broker.
 var ErrNoCopy = errors.New("no copy on this broker")
 
-func (s *Source) captureHere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
+func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
 	g := s.Groups.Get(id)
 	if g == nil {
 		return nil, fmt.Errorf("group %d: %w", id, ErrNoCopy)
 	}
-	if err := g.AwaitApplied(index); err != nil {
+	if err := g.AwaitApplied(r.Index); err != nil {
 		return nil, err
 	}
-	c, err := g.Capture(ctx, func(q *queue.Settings) bool { return selected.Has(q.Vhost, q.Name) })
+	c, err := g.Capture(ctx, r.Part, func(q *queue.Settings) bool { return r.Selected.Has(q.Vhost, q.Name) })
 	if err != nil {
 		return nil, err
 	}

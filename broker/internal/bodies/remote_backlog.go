@@ -12,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 const (
@@ -28,13 +27,13 @@ var errBacklogClosed = errors.New("broker: the backlog was closed")
 
 // captureElsewhere requests a group's backlog from the brokers that have a copy of the group. It
 // asks the leader first.
-func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
+func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
 	for attempt := range s.Peers.ReachableCopies(id) {
 		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.lastCall.Add(1)}
 		b.context, b.cancel = context.WithCancel(ctx)
 		var first *answer
-		if first, err = b.ask(gateway.CopyRequest{Index: index, Selected: selected}); err == nil {
+		if first, err = b.ask(r); err == nil {
 			b.size, err = first.last.BacklogSize()
 		}
 		if err == nil {
@@ -131,7 +130,7 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 // messages.
 func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyRequest) error {
 	if r.Seq == 1 {
-		b, err := s.captureHere(s.Context, m.Group, r.Index, r.Selected)
+		b, err := s.captureHere(s.Context, m.Group, r)
 		if err != nil {
 			return err
 		}

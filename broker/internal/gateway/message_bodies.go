@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -36,18 +37,38 @@ type CopyRequest struct {
 	// messages, encoded by package backup. An empty answer marks the end.
 	Seq, Index uint64
 	Selected   topology.Selection
+	Part       BacklogPart
 	// A request with Close or KeepAlive gets no answer.
 	Close, KeepAlive bool
 }
 
+// BacklogPart splits a group's backlog in two: the queues that are leaving the group, and the rest. The
+// zero value selects all queues. Brokers understand other values from format level 4 on.
+type BacklogPart struct {
+	Leaving     []entry.QueueID // in ascending order
+	OnlyLeaving bool            // false selects the rest
+}
+
+// Has reports whether a queue belongs to the part.
+func (p BacklogPart) Has(q entry.QueueID) bool {
+	_, leaving := slices.BinarySearch(p.Leaving, q)
+	return leaving == p.OnlyLeaving
+}
+
 // NewCopy returns a MsgCopy that carries a CopyRequest. The answer is a MsgCopied.
 func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
-	return &Message{Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue), n: flagBits(r.Close, r.KeepAlive)}
+	return &Message{
+		Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue),
+		numbers: convert[uint64](r.Part.Leaving), n: flagBits(r.Close, r.KeepAlive, r.Part.OnlyLeaving),
+	}
 }
 
 // CopyRequest reads a MsgCopy.
 func (m *Message) CopyRequest() CopyRequest {
-	return CopyRequest{Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)}, Close: m.flag(0), KeepAlive: m.flag(1)}
+	return CopyRequest{
+		Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)},
+		Part: BacklogPart{m.Queues(), m.flag(2)}, Close: m.flag(0), KeepAlive: m.flag(1),
+	}
 }
 
 // NewPiece returns a MsgFetched or MsgCopied that carries one part of an answer. The part starts at

@@ -85,6 +85,7 @@ var examples = map[string]*Message{
 	"fetched":              NewPiece(someFetch, 7, 0, someBytes),
 	"fetched-gone":         NewFailedPiece(someFetch, log.ErrNotFound),
 	"copy":                 someCopy,
+	"copy-part":            NewCopy(2, 3, CopyRequest{Seq: 1, Part: BacklogPart{[]entry.QueueID{5, 6}, true}}),
 	"copy-close":           NewCopy(2, 3, CopyRequest{Close: true}),
 	"copy-keep-alive":      NewCopy(2, 3, CopyRequest{KeepAlive: true}),
 	"copied":               NewPiece(someCopy, 7, 9, someBytes),
@@ -207,7 +208,8 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["fetch"].Refs()), "[{4 5 6}] true")
 	expect(fmt.Sprintln(examples["fetched"].Piece()), "7 0 [1 2]")
 	expect(fmt.Sprintln(examples["fetched-gone"].Err() == ErrNoMessage), "true")
-	expect(fmt.Sprintln(examples["copy"].CopyRequest() == someCopyRequest), "true")
+	expect(fmt.Sprintln(examples["copy"].CopyRequest()), fmt.Sprint(someCopyRequest))
+	expect(fmt.Sprintln(examples["copy-part"].CopyRequest().Part), "{[5 6] true}")
 	expect(fmt.Sprintln(examples["copy-close"].CopyRequest().Close), "true")
 	expect(fmt.Sprintln(examples["copy-keep-alive"].CopyRequest().KeepAlive), "true")
 	expect(fmt.Sprintln(examples["copied"].Piece()), "7 9 [1 2]")

@@ -7,19 +7,31 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// ErrCapturing is returned while another capture of the group is open.
+// ErrCapturing is returned while another capture of the same part of the group is open.
 var ErrCapturing = errors.New("broker: another backup is under way")
 
-// holds is the set of log entries that are kept for a capture (see Capture), even after their
+// holds has a hold for each gateway.BacklogPart, because a backup keeps both parts open at once.
+type holds struct{ leaving, rest hold }
+
+func (h *holds) releasable(indexes []uint64) []uint64 {
+	return h.rest.releasable(h.leaving.releasable(indexes))
+}
+
+func (h *holds) postpone(index uint64) bool {
+	return h.leaving.postpone(index) || h.rest.postpone(index)
+}
+
+// hold is the set of log entries that are kept for a capture (see Capture), even after their
 // messages are consumed. Keeping these entries makes the capture a consistent snapshot. A capture
 // needs no more space than the entries that were live when it began. Entries are released as the
 // capture's reader advances.
-type holds struct {
+type hold struct {
 	mu sync.Mutex
 	// owner is the open capture, or nil if there is none.
 	owner    *Capture
@@ -31,7 +43,7 @@ type holds struct {
 // holdChunk is how many indexes are released together.
 const holdChunk = 1024
 
-func (h *holds) begin(owner *Capture, to uint64) bool {
+func (h *hold) begin(owner *Capture, to uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner != nil {
@@ -42,7 +54,7 @@ func (h *holds) begin(owner *Capture, to uint64) bool {
 }
 
 // releasable filters indexes in place, and returns the ones that may be released now.
-func (h *holds) releasable(indexes []uint64) []uint64 {
+func (h *hold) releasable(indexes []uint64) []uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner == nil {
@@ -53,14 +65,14 @@ func (h *holds) releasable(indexes []uint64) []uint64 {
 
 // postpone is called for an entry that no longer has a live message. If a capture holds the entry,
 // postpone records it for later release and returns true.
-func (h *holds) postpone(index uint64) bool {
+func (h *hold) postpone(index uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.owner != nil && h.postponed(index)
 }
 
 // postponed is like postpone, but does not lock. REQUIRES: mu is held, and a capture is open.
-func (h *holds) postponed(index uint64) bool {
+func (h *hold) postponed(index uint64) bool {
 	if index < h.from || index > h.to {
 		return false
 	}
@@ -70,7 +82,7 @@ func (h *holds) postponed(index uint64) bool {
 
 // advance stops holding the entries below the given index, in whole chunks, and returns the entries
 // to release.
-func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
+func (h *hold) advance(owner *Capture, from uint64) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if from -= from % holdChunk; h.owner != owner || from <= h.from {
@@ -94,7 +106,7 @@ func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
 }
 
 // end ends the hold, and returns the entries to release.
-func (h *holds) end(owner *Capture) (released []uint64) {
+func (h *hold) end(owner *Capture) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner != owner {
@@ -112,19 +124,23 @@ func (h *holds) end(owner *Capture) (released []uint64) {
 type Capture struct {
 	*queue.Backlog
 	group      *Group
+	hold       *hold
 	buffer     []byte
 	partBuffer []byte
 }
 
-// Capture returns a snapshot of the messages in the queues that the callback selects. Safe from
-// any goroutine.
+// Capture returns a snapshot of the messages in those queues of a part that the callback selects.
+// Safe from any goroutine.
 //
 // Errors: ErrCapturing, or an error of raftgroup.Ask.
-func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*Capture, error) {
-	c := &Capture{group: g}
+func (g *Group) Capture(ctx context.Context, part gateway.BacklogPart, keep func(*queue.Settings) bool) (*Capture, error) {
+	c := &Capture{group: g, hold: &g.holds.rest}
+	if part.OnlyLeaving {
+		c.hold = &g.holds.leaving
+	}
 	var now int64
 	state, err := raftgroup.Ask(ctx, g.loop, func() *queue.Snapshot {
-		if ctx.Err() != nil || !g.holds.begin(c, g.state.Applied()) {
+		if ctx.Err() != nil || !c.hold.begin(c, g.state.Applied()) {
 			return nil
 		}
 		now = g.time()
@@ -137,6 +153,7 @@ func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*
 	if state == nil {
 		return nil, ErrCapturing
 	}
+	state.KeepQueues(part.Has)
 	c.Backlog = state.Backlog(now, keep)
 	return c, nil
 }
@@ -144,7 +161,7 @@ func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*
 // Read returns an entry's payload, which is valid until the next call. After the call, entries with
 // lower indexes can no longer be read, except those from Backlog.Revisited on.
 func (c *Capture) Read(index uint64) ([]byte, error) {
-	c.release(c.group.holds.advance(c, min(index, c.Revisited())))
+	c.release(c.hold.advance(c, min(index, c.Revisited())))
 	if payload, ok := c.group.Bodies.Recent(index); ok {
 		return payload, nil
 	}
@@ -164,10 +181,10 @@ func (c *Capture) ReadPart(ref entry.Ref) (part []byte, err error) {
 }
 
 // Close releases the held entries. Idempotent.
-func (c *Capture) Close() { c.release(c.group.holds.end(c)) }
+func (c *Capture) Close() { c.release(c.hold.end(c)) }
 
 func (c *Capture) release(indexes []uint64) {
-	if len(indexes) > 0 {
+	if indexes = c.group.holds.releasable(indexes); len(indexes) > 0 { // The other part may need the same entries.
 		c.group.Bodies.Release(indexes)
 	}
 }

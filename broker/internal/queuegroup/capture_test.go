@@ -12,12 +12,12 @@ import (
 )
 
 // capture calls Group.Capture, and runs the group's rounds until that call returns.
-func (u *leaderUnderTest) capture() (c *Capture, err error) {
+func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *Capture, err error) {
 	u.t.Helper()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c, err = u.Capture(u.t.Context(), nil)
+		c, err = u.Capture(u.t.Context(), part, nil)
 	}()
 	for {
 		select {
@@ -43,11 +43,16 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	for i := range messages {
 		publish(i)
 	}
-	c, err := u.capture()
+	var all gateway.BacklogPart
+	c, err := u.capture(all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := u.capture(); !errors.Is(err, ErrCapturing) {
+	leaving, err := u.capture(gateway.BacklogPart{OnlyLeaving: true})
+	if err != nil || leaving.Messages() != 0 {
+		t.Fatalf("the capture of no leaving queues failed or is not empty (error: %v)", err)
+	}
+	if _, err := u.capture(all); !errors.Is(err, ErrCapturing) {
 		t.Errorf("a second capture returned %v, want ErrCapturing", err)
 	}
 	publish(messages) // This message is not part of the capture, so the capture does not keep its entry.
@@ -61,6 +66,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 		}
 		return n
 	}
+	leaving.Close() // The other capture still needs the entries.
 	if n := kept(); n != messages {
 		t.Errorf("%d entries are kept for %d messages, want one each", n, messages)
 	}
@@ -85,7 +91,7 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	if n := kept(); n != 0 {
 		t.Errorf("%d entries are kept after the capture, want 0", n)
 	}
-	if c, err = u.capture(); err != nil || c.Messages() != 0 {
+	if c, err = u.capture(all); err != nil || c.Messages() != 0 {
 		t.Errorf("the next capture failed or is not empty (error: %v)", err)
 	}
 	c.Close()

@@ -47,6 +47,44 @@ func bodiesOf(all []bt.Message) (bodies []string) {
 	return bodies
 }
 
+// Each group has only one copy, so the backup reads at least one group from another broker.
+func TestBackupOfQueuesThatMoveInOppositeDirections(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Groups, c.Copies = 2, 1 })
+	b := c.Brokers["b1"]
+	c.Eventually("the format level to rise", func() bool { return c.Status("b1").FormatLevel >= 4 })
+	client, queues := bt.NewClient(t, b), strings.Fields("a b c d")
+	for _, queue := range queues {
+		client.Declare(queue, amqp091.Table{"x-queue-master-locator": "min-masters"})
+		client.PublishConfirmed(queue, bt.Texts("unacked ready")...)
+		_, _, err := client.Get(queue, false)
+		bt.Must(t, err)
+	}
+	other := slices.IndexFunc(queues, func(q string) bool { return bt.GroupOf(t, b, q) != bt.GroupOf(t, b, "a") })
+	if other < 0 {
+		t.Fatal("all queues are in the same group, want queues in both groups")
+	}
+	for _, queue := range []string{"a", queues[other]} {
+		c.Post("b1", "move", map[string]any{"vhost": "/", "queue": queue, "group": 3 - bt.GroupOf(t, b, queue)}, 200)
+		d, _, err := client.Get(queue, false) // This waits until the ready message has arrived in the new group.
+		bt.Must(t, err)
+		bt.Must(t, d.Nack(false, true))
+	}
+	for _, queue := range queues {
+		client.PublishConfirmed(queue, bt.Texts("later")...)
+	}
+	var saved []byte
+	c.Eventually("the former groups to remove the messages that they have passed on", func() bool {
+		saved = bt.BackupOf(t, b, "")
+		return bt.ValueOf[*backup.Reader](t)(backup.NewReader(bytes.NewReader(saved))).Head.Messages <= uint64(3*len(queues))
+	})
+	restored, _ := bt.StartBroker(t)
+	bt.RestoreTo(t, restored, "", saved, 200)
+	for _, queue := range queues {
+		bt.NewClient(t, restored).ExpectQueue(queue, "unacked ready later")
+	}
+}
+
 // Each of the three groups has only one copy, so the backup must read two of them from other brokers.
 // The backup is restored into a cluster of a different size.
 func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
