@@ -153,6 +153,9 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 	case Remember:
 		m.applyRemember(q, op)
 		m.touch(q, fx)
+	case Sweep:
+		m.keysOf(q).sweep(op.Limit, op.Lifetime, m.now)
+		m.touch(q, fx)
 	case Configure:
 		return m.configure(q, op, fx)
 	case Arrived:

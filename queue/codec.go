@@ -85,6 +85,8 @@ const (
 	// tells that group that it has all of them. See delay_transfer.go.
 	Carried        Kind = 35
 	DelayedArrived Kind = 36
+	// Sweep drops expired deduplication keys, or shortens the time of keys. See deduplication_sweep.go.
+	Sweep Kind = 37
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -92,7 +94,7 @@ func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
-		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived"}
+		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -29,14 +29,14 @@ type Op struct {
 	UpTo     entry.MessageID // Purge, Reserve, Carried
 	IfEmpty  bool            // Delete
 	Session  entry.SessionID // AddRecipient, RemoveRecipient
-	Lifetime time.Duration   // EnqueueExpiring
+	Lifetime time.Duration   // EnqueueExpiring, Sweep
 	Messages int64           // ReportUnacked: by how much the unacked count has changed
 	Bytes    int64           // ReportUnacked: by how much the unacked body bytes have changed
 	Capacity uint64          // ReportUnacked: how many more messages the consumers could receive
 	Sequence uint64          // enqueues: the producer's sequence, 0 for none
 	Priority uint8           // enqueues
 	Delay    Delay           // enqueues
-	Limit    int             // Due
+	Limit    int             // Due, Sweep
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
 	Number   uint64          // Adopt, Depart, Abandon, Carried: see queueState.number
@@ -274,6 +274,8 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Limit = int(r.AtMost(maxDueLimit))
 	case Remember:
 		op.seen, op.Number = readSeenKeys(r, op.Queue), r.Uint64()
+	case Sweep:
+		op.Limit, op.Lifetime = int(r.AtMost(MaxKeys)), time.Duration(r.AtMost(maxTTLMillis))*time.Millisecond
 	case Delete:
 		op.IfEmpty = r.Byte() == 1
 	case Purge:

@@ -256,20 +256,10 @@ func (m *Machine) holdKey(q *queueState, id uint64, op *Op) {
 	}
 }
 
-// configureKeys forgets the keys that have no meaning under a queue's next settings. If the settings
-// add or lower the TTL, it marks the known keys for a sweep.
+// configureKeys forgets the keys that have no meaning under a queue's next settings.
 func (q *queueState) configureKeys(next Deduplication) {
-	if q.keys == nil {
-		return
-	}
-	before, w := q.settings.Deduplication, q.keys.window("")
-	switch {
-	case next.Header != before.Header || next.whileQueued() != before.whileQueued():
+	before := q.settings.Deduplication
+	if q.keys != nil && (next.Header != before.Header || next.whileQueued() != before.whileQueued()) {
 		q.keys.forgetOwn()
-	case w == nil:
-	case next.TTL == 0:
-		w.shortenUpTo = 0
-	case before.TTL == 0 || next.TTL < before.TTL:
-		w.shortenUpTo = w.keys.maxKey()
 	}
 }

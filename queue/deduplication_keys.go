@@ -36,9 +36,6 @@ type keyWindow struct {
 	keys     table[windowKey] // numbered in the order of their arrival
 	numbers  map[KeyHash]uint64
 	peak     int // see deleteAndShrink
-	// The keys up to the number shortenUpTo may outlast the queue's TTL, until the leader sweeps them.
-	// The field is not part of the replicated state: it only tells the leader what to propose.
-	shortenUpTo uint64
 }
 
 // windowKey is a key in a window. An expired key stays until a later key or a sweep drops it.
@@ -139,7 +136,7 @@ func (k *knownKeys) remember(exchange string, size uint32, key KeyHash, ttl time
 		k.dropOldest(w)
 	}
 	for range 2 { // Two for each new key, so that a window shrinks when publishes slow down.
-		if _, oldest, _ := w.keys.next(0); oldest.until <= now && w.keys.live > 1 {
+		if w.oldestExpiry() <= now && w.keys.live > 1 {
 			k.dropOldest(w)
 		}
 	}

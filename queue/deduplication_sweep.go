@@ -2,67 +2,71 @@ package queue
 
 import (
 	"container/heap"
+	"encoding/binary"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // A new key makes its window drop two expired keys. That frees nothing while no publishes come, for
-// example during a memory alarm. So the leader sweeps such windows with Remember ops, which add a
-// filler again and again. The filler is a key that no header has. It replaces itself each time, and
-// so takes one place in the window.
+// example during a memory alarm. So the leader proposes Sweep ops, from format level 4 on.
 //
 // A copy can't free expired keys by itself. They count towards MaxKeys, so copies would disagree on
 // which other keys to forget, and then on which publishes to enqueue.
 
 const (
-	// minSwept is how many of a window's oldest keys must have expired, unless all have. So the filler
-	// never competes with a valid key for a place in a small window.
-	minSwept = 64
-	// maxSweepKeys bounds the keys in the Remember ops of one entry, which take a few milliseconds.
+	// maxSweepKeys bounds the keys that the sweeps of one entry drop, which takes about a millisecond.
 	maxSweepKeys = 4096
-	// sweepInterval is the shortest time between two sweeps of a window. Publishes get at least that
-	// long to drop an expired key.
-	sweepInterval = int64(time.Second)
+	// sweepDelay is how long publishes get to drop an expired key.
+	sweepDelay = int64(time.Second)
 )
 
-var filler = SeenKey{Left: time.Millisecond}
-
-// sweepTime returns when the window needs a sweep, or the time "never". O(minSwept).
-func (w *keyWindow) sweepTime() (at int64) {
-	if first, _, _ := w.keys.next(0); first <= w.shortenUpTo {
-		return 0
-	}
-	n := 0
-	w.keys.each(0, func(_ uint64, key windowKey) bool {
-		at, n = max(at, key.until), n+1
-		return n < minSwept && at != never
-	})
-	if n == 1 || at > never-2*sweepInterval { // A filler would only replace a single key.
-		return never
-	}
-	return (at/sweepInterval + 2) * sweepInterval // Whole seconds let many queues share an entry.
+// appendSweep appends an op that drops up to limit expired keys from the old ends of a queue's windows.
+// If the TTL is not 0, the keys in the queue's own window expire at most that long after the op.
+func appendSweep(dst []byte, q entry.QueueID, limit int, ttl time.Duration) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(appendOp(dst, Sweep, q), uint64(limit)), milliseconds(ttl))
 }
 
-// sweepKeys returns the keys for a Remember op that sweeps the window: at least 1, and at most limit.
-// The keys up to w.shortenUpTo are remembered again in their order, for at most the given TTL.
-// REQUIRES: w.sweepTime() <= now.
-func (w *keyWindow) sweepKeys(now int64, ttl time.Duration, limit int) (keys []SeenKey) {
-	expired := 0
-	w.keys.each(0, func(number uint64, key windowKey) bool {
-		switch left := time.Duration(key.until - now); {
-		case left <= 0:
-			if expired++; expired%2 == 1 {
-				keys = append(keys, filler)
-			}
-		case number <= w.shortenUpTo:
-			keys = append(keys, SeenKey{key.hash, max(min(left, ttl), time.Millisecond)})
-		default:
-			return false
+// AppendShortenKeys follows a Configure op. If the next settings add or lower the TTL of deduplication
+// keys, it appends an op that applies this TTL to the known keys. The op requires format level 4.
+func AppendShortenKeys(dst []byte, q entry.QueueID, before, next Deduplication) []byte {
+	if next.TTL == 0 || before.TTL != 0 && before.TTL <= next.TTL {
+		return dst
+	}
+	return appendSweep(dst, q, 0, next.TTL)
+}
+
+// sweep applies the op Sweep. Shortening takes O(keys) time.
+func (k *knownKeys) sweep(limit int, ttl time.Duration, now int64) {
+	if w, latest := k.window(""), deadline(now, ttl); w != nil && ttl > 0 {
+		for number, key, ok := w.keys.next(0); ok; number, key, ok = w.keys.next(number + 1) {
+			w.keys.put(number, windowKey{key.hash, min(key.until, latest)})
 		}
-		return len(keys) < limit
-	})
-	return keys
+	}
+	for i := len(k.windows) - 1; i >= 0; i-- { // A window leaves the list with its last key.
+		for w := k.windows[i]; limit > 0 && w.oldestExpiry() <= now; limit-- {
+			k.dropOldest(w)
+		}
+	}
+}
+
+// oldestExpiry returns when the window's oldest key expires, or the time "never". O(1).
+func (w *keyWindow) oldestExpiry() int64 {
+	if _, oldest, ok := w.keys.next(0); ok {
+		return oldest.until
+	}
+	return never
+}
+
+// SweepIf makes the dispatcher plan sweeps whenever the function reports format level 4 or higher.
+func (d *Dispatcher) SweepIf(allowed func() bool) { d.maySweep = allowed }
+
+// nextSweep returns the time of the next sweep, or the time "never".
+func (d *Dispatcher) nextSweep() int64 {
+	if d.sweepTimers.Len() == 0 || d.maySweep == nil || !d.maySweep() {
+		return never
+	}
+	return d.sweepTimers.first()
 }
 
 // scheduleSweep sets a queue's timer for the sweep of its windows.
@@ -70,8 +74,11 @@ func (d *Dispatcher) scheduleSweep(id entry.QueueID) {
 	at := int64(never)
 	if q := d.machine.find(id); q != nil && q.keys != nil {
 		for _, w := range q.keys.windows {
-			at = min(at, w.sweepTime())
+			at = min(at, w.oldestExpiry())
 		}
+	}
+	if at < never-2*sweepDelay {
+		at = (at/sweepDelay + 2) * sweepDelay // Whole seconds let many queues share an entry.
 	}
 	d.sweepTimers.set(id, at)
 }
@@ -88,16 +95,14 @@ func (d *Dispatcher) keysApplied(fx *Effects) {
 	}
 }
 
-// appendSweeps appends the ops for the sweeps that are due.
+// appendSweeps appends the ops for the sweeps that are due. The queues share maxSweepKeys equally.
 func (d *Dispatcher) appendSweeps(dst []byte) []byte {
-	for t, left := &d.sweepTimers, maxSweepKeys; left > 0 && t.first() <= min(d.now, never-1); {
-		q := d.machine.find(heap.Pop(t).(dueTimer).queue) // Applying the op sets the timer again.
-		for _, w := range q.keys.windows {
-			if left > 0 && w.sweepTime() <= d.now {
-				keys := w.sweepKeys(d.now, q.settings.Deduplication.TTL, left)
-				dst, left = AppendRemember(dst, &SeenKeys{q.id, w.exchange, keys}, q.number()), left-len(keys)
-			}
-		}
+	var due []entry.QueueID
+	for len(due) < maxDueQueues && d.nextSweep() <= min(d.now, never-1) {
+		due = append(due, heap.Pop(&d.sweepTimers).(dueTimer).queue) // Applying the op sets the timer again.
+	}
+	for _, q := range due {
+		dst = appendSweep(dst, q, maxSweepKeys/len(due), 0)
 	}
 	return dst
 }

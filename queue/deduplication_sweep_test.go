@@ -20,6 +20,7 @@ func (s *side) publishKeys(now time.Duration, before []byte, first, last int32) 
 // sweep proposes the ops that are due at a time, as a leader does, and returns the number of entries.
 func (s *side) sweep(t *testing.T, now time.Duration) (entries int) {
 	t.Helper()
+	s.d.SweepIf(func() bool { return true })
 	s.d.AdvanceClock(int64(now))
 	for at, any := s.d.NextDue(); any && at <= int64(now); at, any = s.d.NextDue() {
 		if entries++; entries > 100 {
@@ -47,23 +48,23 @@ func TestExpiredKeysAreFreedWithoutAPublish(t *testing.T) {
 			if entries := s.sweep(t, time.Minute); entries != 0 {
 				t.Errorf("%d sweeps before any key has expired, want 0", entries)
 			}
-			if entries := s.sweep(t, 70*time.Second); entries != 2 || s.m.KnownKeys(1) != recent+1 {
-				t.Errorf("%d sweeps leave %d keys, want 2 sweeps that leave the %d valid keys and the filler", entries, s.m.KnownKeys(1), recent)
+			if entries := s.sweep(t, 70*time.Second); entries != 3 || s.m.KnownKeys(1) != recent {
+				t.Errorf("%d sweeps leave %d keys, want 3 sweeps that leave the %d valid keys", entries, s.m.KnownKeys(1), recent)
 			}
-			if peak := s.m.find(1).keys.windows[0].peak; peak > 4*(recent+1) {
+			if peak := s.m.find(1).keys.windows[0].peak; peak > 4*recent {
 				t.Errorf("the map still has room for %d keys, want at most four times its keys", peak)
 			}
 			s.expectDuplicateIn(t, "the oldest valid key", withKey(slices.Clip(c.before), int32(old+1), 1), 1)
 			s.changeLeader()
 			s.sweep(t, time.Hour)
-			if _, more := s.d.NextDue(); more || s.m.KnownKeys(1) != 1 {
-				t.Errorf("a new leader leaves %d keys, and plans more: %v; want only the filler, and no plan", s.m.KnownKeys(1), more)
+			if _, more := s.d.NextDue(); more || s.m.KnownKeys(1) != 0 {
+				t.Errorf("a new leader leaves %d keys, and plans more: %v; want no key and no plan", s.m.KnownKeys(1), more)
 			}
 		})
 	}
 }
 
-func TestASweepDisplacesNoKeyOfASmallWindow(t *testing.T) {
+func TestASweepKeepsTheValidKeysOfASmallWindow(t *testing.T) {
 	s := sideWith(deduplicating(4, time.Minute))
 	s.publishKeys(time.Second, nil, 1, 2)
 	s.publishKeys(time.Minute, nil, 3, 4)
@@ -81,8 +82,9 @@ func TestAShorterTTLAppliesToKnownKeys(t *testing.T) {
 	for _, before := range []time.Duration{0, time.Hour} {
 		s := sideWith(deduplicating(n, before))
 		s.publishKeys(time.Second, nil, 1, n)
-		s.apply(time.Minute, AppendConfigure(nil, 1, deduplicating(n, 10*time.Second)))
-		s.sweep(t, time.Minute)
+		next := deduplicating(n, 10*time.Second)
+		s.apply(time.Minute, AppendShortenKeys(AppendConfigure(nil, 1, next), 1, Deduplication{TTL: before}, next.Deduplication))
+		s.changeLeader()
 		s.apply(69*time.Second, nil)
 		s.expectDuplicateIn(t, "the first and the last key, within the new TTL", withKey(withKey(nil, int32(1), 1), int32(n), 1), []entry.QueueID{1, 1}...)
 		s.apply(70*time.Second, nil)

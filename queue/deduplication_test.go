@@ -248,8 +248,13 @@ func (k *keyModel) configure() {
 			k.queued[id] = 0
 		}
 	}
+	if ttl := next.Deduplication.TTL; ttl > 0 && k.settings.Deduplication.TTL == 0 {
+		for i, key := range k.windows[""] {
+			k.windows[""][i].until = min(key.until, k.now+ttl)
+		}
+	}
+	k.apply(k.now, AppendShortenKeys(AppendConfigure(nil, 1, next), 1, k.settings.Deduplication, next.Deduplication))
 	k.settings = next
-	k.apply(k.now, AppendConfigure(nil, 1, next))
 }
 
 // transfer takes the queue to a new group by a relocation or by a backup. The messages stay behind.
@@ -292,6 +297,8 @@ func (k *keyModel) step() {
 	info, _ := k.m.Queue(1)
 	recent := info.Last - min(info.Last, entry.MessageID(k.random.IntN(6)))
 	switch n := k.random.IntN(100); {
+	case n < 5:
+		k.apply(k.now, appendSweep(nil, 1, n, 0))
 	case n < 65:
 		k.publish()
 	case n < 85:

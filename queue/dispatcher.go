@@ -65,6 +65,7 @@ type Dispatcher struct {
 	duePace   duePace
 
 	sweepTimers dueTimers // see deduplication_sweep.go
+	maySweep    func() bool
 	pendingUse  pendingUse
 }
 

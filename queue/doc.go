@@ -160,6 +160,7 @@
 //	Remember             34 | seen keys | number(8)
 //	Carried              35 | queue(8) | number(8) | up to(v)
 //	DelayedArrived       36 | queue(8)
+//	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

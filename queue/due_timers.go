@@ -85,7 +85,7 @@ func (d *Dispatcher) scheduleDue(id entry.QueueID) {
 // NextDue returns when AppendDue must next be called, in Unix nanoseconds. It returns false if no
 // message is delayed, and no deduplication keys will need a sweep.
 func (d *Dispatcher) NextDue() (at int64, any bool) {
-	if at = min(d.dueTimers.first(), d.sweepTimers.first()); at == never {
+	if at = min(d.dueTimers.first(), d.nextSweep()); at == never {
 		return 0, false
 	}
 	return at, true

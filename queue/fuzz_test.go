@@ -53,7 +53,7 @@ func sampleOps() []byte {
 	return append(ops, slices.Concat(featureOps()...)...)
 }
 
-// featureOps returns the ops and settings of format level 3, in steps. After all steps, queue 7 has
+// featureOps returns the ops and settings of format levels 3 and 4, in steps. After all steps, queue 7 has
 // every section of a checkpoint, queue 8 waits for delayed messages, and queue 9 has departed.
 func featureOps() [][]byte {
 	s := deduplicating(0, 0)
@@ -76,6 +76,7 @@ func featureOps() [][]byte {
 		AppendRequeue(AppendConfigure(nil, 9, window), 9, one(1)),
 		AppendDue(nil, 7, maxDue),
 		AppendRemember(nil, &SeenKeys{9, "", []SeenKey{{KeyHash{2}, time.Second}}}, 0),
+		appendSweep(nil, 9, 1, time.Millisecond),
 		adopt,
 		withKey(AppendRelocated(paused(), 1, 1, true), "a", 8),
 		withKey(AppendDueTime(AppendRelocated(nil, FirstDelayed, 0, false), 5), "b", 8),

@@ -49,6 +49,7 @@ import (
 //	    deduplication: its queue settings and policies, queue.Deduplicated and queue.Remember
 //	4   release 0.4.0:
 //	    gateway.BacklogPart in MsgCopy
+//	    the op queue.Sweep
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

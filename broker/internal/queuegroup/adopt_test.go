@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -28,5 +29,21 @@ func TestQueuesWithManyKeysAreNotAdoptedTogether(t *testing.T) {
 	}
 	if left := leftOut(other, linkQueue); len(left) > 0 {
 		t.Errorf("with the small queue first, the queues %v are left out, want none", left)
+	}
+}
+
+func TestExpiredKeysAreSweptFromFormatLevel4On(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	seen := queue.SeenKeys{Queue: linkQueue, Exchange: "x", Keys: []queue.SeenKey{{Left: time.Millisecond}}}
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(nil, &seen, 0)})
+	u.run()
+	for i, want := range []uint64{1, 0} {
+		u.raiseFormatLevel(uint64(3 + i))
+		u.clock = u.clock.Add(3 * time.Second)
+		u.Loop.Tick()
+		u.run()
+		if got := u.State().KnownKeys(linkQueue); got != want {
+			t.Errorf("at format level %d the queue keeps %d expired keys, want %d", 3+i, got, want)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -25,6 +26,12 @@ func (g *Group) limitPending() {
 	if g.config.MaxPending != nil {
 		g.dispatcher.LimitPending(g.config.MaxPending())
 	}
+}
+
+// maySweep reports whether all brokers know the op queue.Sweep.
+func (g *Group) maySweep() (known bool) {
+	g.config.Metadata.View(func(s *topology.State) { known = s.FormatLevel() >= 4 })
+	return known
 }
 
 // warnOfLimited logs the queues that have reached that limit.

@@ -29,7 +29,9 @@ func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 			for _, q := range part {
 				info, there := g.state.Queue(q.ID)
 				if next := info.Settings.Configured(g.config.Metadata.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
-					ops = queue.AppendConfigure(ops, q.ID, next)
+					if ops = queue.AppendConfigure(ops, q.ID, next); g.maySweep() {
+						ops = queue.AppendShortenKeys(ops, q.ID, info.Settings.Deduplication, next.Deduplication)
+					}
 				}
 			}
 			if len(ops) == 0 {

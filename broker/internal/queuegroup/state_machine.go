@@ -82,6 +82,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.limitPending()
+	g.dispatcher.SweepIf(g.maySweep)
 	g.releaseBodies()
 	g.startTTL()
 	g.startCounting()
