@@ -59,8 +59,8 @@ type Monitor struct {
 	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
 	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
 	// Only the goroutine that runs Watch uses the fields below.
-	freedAt time.Time
-	garbage garbageCheck
+	freedAt     time.Time
+	memoryCheck memoryCheck
 }
 
 // New returns a monitor. It measures nothing until Watch is called.
@@ -110,31 +110,40 @@ type Resources struct {
 	Alarm string
 }
 
-// collectEvery is the number of checks per garbage collection while memory is above the limit. The
+// collectEvery is the number of checks per garbage collection during a memory alarm. The
 // result is one collection per second.
 const collectEvery = 4
 
-// garbageCheck distinguishes garbage from live memory by forcing a collection. Blocked publishers
-// allocate nothing, so the runtime might not collect on its own for two minutes. Without a forced
-// collection, an alarm that a short burst has raised could last those two minutes.
-type garbageCheck struct {
-	over int // number of consecutive checks above the limit
+// A memory alarm ends when the use is a twentieth below the limit, or after withinChecks checks (5 s) at
+// or below the limit. So it doesn't go on and off with each message that a consumer takes.
+const clearFraction, withinChecks = 20, 20
+
+// memoryCheck decides on the memory alarm. It distinguishes garbage from live memory by forcing a
+// collection. Blocked publishers allocate nothing, so the runtime might not collect on its own for
+// two minutes, and an alarm that a short burst has raised could last that long.
+type memoryCheck struct {
+	lasted int // the number of checks for which the alarm has been on
+	within int // the number of the latest of these checks that were within the limit
 }
 
-// used returns the memory use that measure reports. If the use is above the limit, the method
-// collects garbage and measures again, but only once in collectEvery consecutive checks.
-func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
-	used := measure()
-	if limit <= 0 || used <= limit {
-		p.over = 0
-		return used
+// check returns the memory use that measure reports, and whether the alarm is on. It collects garbage
+// before it raises the alarm, and then once in collectEvery checks.
+func (c *memoryCheck) check(limit int64, measure func() int64, collect func()) (used int64, alarm bool) {
+	mark := limit
+	if c.lasted > 0 {
+		mark -= limit / clearFraction
 	}
-	p.over++
-	if p.over%collectEvery != 1 {
-		return used
+	if used = measure(); limit > 0 && used > mark && c.lasted%collectEvery == 0 {
+		collect()
+		used = measure()
 	}
-	collect()
-	return measure()
+	if c.lasted, c.within = c.lasted+1, c.within+1; used > limit {
+		c.within = 0
+	}
+	if limit <= 0 || used <= mark || c.within == withinChecks {
+		*c = memoryCheck{}
+	}
+	return used, c.lasted > 0
 }
 
 // Watch checks memory and disk until ctx ends. Whenever the result of Reason changes, Watch passes
@@ -176,10 +185,8 @@ func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
-	limit := m.memoryLimit.Load()
-	used := m.garbage.used(limit, memoryInUse, runtime.GC)
+	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, runtime.GC)
 	m.usedMemory.Store(used)
-	memory := limit > 0 && used > limit
 	disk := m.disk.Load()
 	if free, err := machine.FreeDisk(m.Data); err == nil {
 		m.freeDisk.Store(free)

@@ -2,38 +2,37 @@ package alarms
 
 import "testing"
 
-func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
+func TestTheMemoryAlarmIgnoresGarbageAndEndsWithAMargin(t *testing.T) {
 	const limit = 100
-	used, live, collections := int64(0), int64(0), 0
-	var p garbageCheck
-	look := func() int64 {
-		return p.used(limit, func() int64 { return used }, func() { collections++; used = live })
-	}
-	used, live = 100, 20
-	if got := look(); got != 100 || collections != 0 {
-		t.Errorf("at the limit: used = %d after %d collections, want 100 after 0", got, collections)
-	}
-	used = 150
-	if got := look(); got != 20 || collections != 1 {
-		t.Errorf("with garbage above the limit: used = %d after %d collections, want 20 after 1", got, collections)
-	}
-	// Memory that is still in use raises an alarm, which clears soon after the memory is released.
-	// During the alarm, garbage collections are rare.
-	look()
-	used, live = 150, 150
-	for range 2 * collectEvery {
-		if got := look(); got != 150 {
-			t.Errorf("with live memory above the limit: used = %d, want 150", got)
+	var c memoryCheck
+	for _, step := range []struct {
+		what          string
+		live, garbage int64
+		checks        int
+		alarm         bool // at each check
+		collections   int
+	}{
+		{"at the limit", 20, 80, 2, false, 0},
+		{"garbage, again and again", 20, 130, 3, false, 3},
+		{"live memory", 150, 0, 2 * collectEvery, true, 2},
+		{"released memory", 20, 130, 1, false, 1},
+		{"above the limit", 101, 0, 1, true, 1},
+		{"just below the limit", 96, 0, withinChecks - 1, true, 4},
+		{"above the limit again", 101, 0, 1, true, 1},
+		{"just below the limit again", 96, 0, withinChecks - 1, true, 4},
+		{"below the limit for long enough", 96, 0, 2, false, 1},
+		{"above the limit once more", 101, 0, 1, true, 1},
+		{"well below the limit", 95, 0, 1, false, 0},
+	} {
+		collections := 0
+		for i := range step.checks {
+			used := step.live + step.garbage
+			if _, alarm := c.check(limit, func() int64 { return used }, func() { collections++; used = step.live }); alarm != step.alarm {
+				t.Fatalf("%s, check %d: the alarm is on: %v, want %v", step.what, i, alarm, step.alarm)
+			}
 		}
-	}
-	if collections != 3 {
-		t.Errorf("%d collections in %d checks, want 2", collections-1, 2*collectEvery)
-	}
-	live = 20
-	for range collectEvery {
-		look()
-	}
-	if used != 20 {
-		t.Errorf("one second after the memory was released: used = %d, want 20", used)
+		if collections != step.collections {
+			t.Errorf("%s: %d collections, want %d", step.what, collections, step.collections)
+		}
 	}
 }
