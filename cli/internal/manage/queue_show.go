@@ -57,6 +57,10 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 	out := &ui.Lines{W: c.App.Writer}
 	q.printState(out)
 	q.printCounts(out)
+	// A user who may not read the cluster's state gets no note.
+	if cluster := new(httpapi.Cluster); q.Removed != nil && a.Get(ctx, "cluster", cluster) == nil && cluster.FormatLevel < 4 {
+		out.Line("\nThese counts may be too low until all brokers are upgraded: release 0.3.0 counts only some reasons.")
+	}
 	q.printAttention(out)
 	return out.Err
 }
