@@ -85,8 +85,11 @@ func (ch *channel) basicConsume(ctx context.Context, m *amqp.BasicConsume) error
 }
 
 // nameConsumer generates a tag if the client sent none. It fails if the client's tag is in use on
-// the channel, or if the connection already has maxConsumers consumers.
+// the channel, or if the connection may have no more consumers.
 func (ch *channel) nameConsumer(m *amqp.BasicConsume) error {
+	if refusal := ch.conn.checkCrowded(); refusal != nil {
+		return refusal
+	}
 	o := &ch.conn.outbox
 	o.mu.Lock()
 	_, used := ch.tags[m.ConsumerTag]

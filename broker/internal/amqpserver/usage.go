@@ -2,6 +2,7 @@ package amqpserver
 
 import (
 	"maps"
+	"strings"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -104,14 +105,46 @@ func (c *connection) unlist() {
 	c.server.connections.remove(c)
 }
 
-// countChannel counts a new channel, or returns an error if the user's limit is reached.
+// countChannel counts a new channel, or returns an error if a limit is reached.
 func (c *connection) countChannel() *amqp.Error {
+	if refusal := c.checkCrowded(); refusal != nil {
+		return refusal
+	}
 	return c.changeUse(0, 1, func(l limited) *amqp.Error {
 		if limit, ok := l.ofUser.Of(topology.MaxChannels); ok && c.server.use(l.user).Channels >= limit {
 			return topology.ChannelLimitReached(c.user, limit)
 		}
 		return nil
 	})
+}
+
+// An alarm doesn't stop consumers, because they end it. But channels and consumers take memory too. So
+// during a memory alarm, a broker with crowdedTotal of them lets no connection grow beyond crowdedShare.
+const crowdedTotal, crowdedShare = 1 << 16, 8
+
+// checkCrowded returns an error if the connection may add neither a channel nor a consumer. During a
+// memory alarm it takes O(connections) time.
+func (c *connection) checkCrowded() *amqp.Error {
+	r, total := c.server.connections, 0
+	if c.channelsAndConsumers() < crowdedShare {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if strings.Contains(r.mu.blocked, "memory") {
+		for _, other := range r.mu.open {
+			if total += other.channelsAndConsumers(); total >= crowdedTotal {
+				return amqp.ResourceError("low on memory: the broker has %d or more channels and consumers", crowdedTotal)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *connection) channelsAndConsumers() int {
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	return len(c.openChannels) + len(c.consumers)
 }
 
 // uncountChannel is called when a channel that was counted has closed.
