@@ -123,13 +123,13 @@ func features() []Argument {
 // placement returns the settings that place a queue's leader, and other programs' names for settings.
 func placement() []Argument {
 	return []Argument{{
-		Name: "x-queue-leader-locator", PolicyKey: "queue-leader-locator", Of: queues, Types: quorum, Kind: Choice,
+		Name: "x-queue-leader-locator", PolicyKey: "queue-leader-locator", Of: queues, Kind: Choice,
 		Choices: []string{"client-local", "balanced", "random", "least-leaders"},
 		Title:   "Leader locator", Help: "A new queue's leader is the declaring broker (client-local), or the one with the fewest queues.",
 	}, {
 		Name: "x-queue-master-locator", PolicyKey: "queue-master-locator", OperatorPolicy: true, Of: queues, Types: classic, Kind: Choice,
 		Choices: []string{"client-local", "balanced", "random", "min-masters"},
-		Title:   "Master locator", Help: "This is the leader locator of classic queues.",
+		Title:   "Master locator", Help: "This is an older name for the leader locator of classic queues.",
 	}, {
 		Name: "x-hash-on", Of: exchanges, Types: []string{"x-consistent-hash"}, Kind: Text,
 		Title: "Hashed header (LavinMQ)", Help: "This is LavinMQ's name for hash-header.",

@@ -71,6 +71,8 @@ type Queue struct {
 	GetsDeadLetters bool  `json:"-"`
 	// ExtraMemory is the part of QueueStorage.Memory that keys and paused retries take.
 	ExtraMemory uint64 `json:"-"`
+	// OverflowByPolicy is set if the overflow in Effective overrules the one in Arguments.
+	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`
 	// Epoch changes when the queue's leader or group changes. Such a change may leave some deliveries and

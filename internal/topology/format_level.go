@@ -50,6 +50,7 @@ import (
 //	4   release 0.4.0:
 //	    gateway.BacklogPart in MsgCopy
 //	    the op queue.Sweep
+//	    Policy.Revised (policy_revision.go)
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

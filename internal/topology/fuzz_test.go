@@ -24,6 +24,7 @@ func sampleOps(t testing.TB) []byte {
 	b = append(b, d.must(AppendBind(nil, &Binding{Vhost: "v", Source: "x", Destination: "q", RoutingKey: "k", Arguments: arguments}))...)
 	b = append(b, d.must(AppendBind(nil, &Binding{Vhost: "v", Source: "amq.topic", Destination: "x", ToExchange: true, RoutingKey: "a.*.#"}))...)
 	b = append(b, d.must(AppendPutPolicy(nil, &Policy{Vhost: "v", Name: "p", Pattern: "^(?!amq).*", ApplyTo: "all", Priority: -1, Definition: amqp.Table{"max-length": int64(7)}}))...)
+	b = d.must(AppendPutPolicy(b, &Policy{Vhost: "v", Name: "r", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}, Revised: true}))
 	b = AppendPutLimit(AppendPutLimit(b, LimitOf{Name: "v"}, MaxQueues, 9), LimitOf{true, "u"}, MaxChannels, -1)
 	b = AppendPutParameter(AppendPutParameter(b, Parameter{Name: "g", Value: "1"}), Parameter{Vhost: "v", Component: "shovel", Name: "s", Value: "{}"})
 	b = AppendNoteDefinitions(AppendPutUser(b, User{Name: "m", PasswordHash: MD5.hash([]byte("salt"), "p"), Hashing: MD5}), "hash")

@@ -33,6 +33,7 @@ type Policy struct {
 	ApplyTo    string // "all", "queues", "exchanges", "classic_queues", "quorum_queues" or "streams"
 	Priority   int64
 	Definition amqp.Table // keys are queue arguments without the "x-"
+	Revised    bool       // the policy follows RabbitMQ 4.2's rules: see policy_revision.go
 }
 
 // Applied describes the policies that apply to a queue or an exchange.
@@ -41,6 +42,7 @@ type Applied struct {
 	Definition       amqp.Table // both policies merged
 	of               [2]*policy
 	federates        bool // Definition names federation upstreams
+	overrules        bool // a revised policy has set the overflow in Definition
 }
 
 // policy is a Policy with its compiled pattern.
@@ -65,7 +67,11 @@ func newPolicy(p Policy) (*policy, error) {
 	}
 	compiled := &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: true, quorum: true}
 	for name := range p.Definition {
-		if r := policyRuleOf(name); r != nil {
+		r := policyRuleOf(name)
+		if former := formerRules[name]; former != nil && !p.Revised {
+			r = former
+		}
+		if r != nil {
 			compiled.classic, compiled.quorum = compiled.classic && r.classic, compiled.quorum && r.quorum
 		}
 	}
@@ -91,8 +97,12 @@ type policies struct {
 	merged map[[2]*policy]*Applied // caches the results of merge, keyed by the pair of policy and operator policy
 }
 
-// put adds a policy. It returns the replaced policy of the same name, if any.
+// put adds a policy. It returns the replaced policy of the same name, if any. A policy that
+// is only repeated keeps its rules.
 func (ps *policies) put(p *policy) (replaced *policy) {
+	if old := ps.byKey[p.key()]; old != nil && old.Revised != p.Revised && old.SameAs(p.Policy) {
+		return nil
+	}
 	replaced = ps.remove(p.key())
 	if ps.byKey == nil {
 		ps.byKey = make(map[policyKey]*policy)
@@ -145,6 +155,11 @@ func merge(of [2]*policy) *Applied {
 			a.Definition[name] = value
 		}
 	}
+	for _, p := range of {
+		if p != nil && p.Definition["overflow"] != nil {
+			a.overrules = p.Revised
+		}
+	}
 	a.federates = namesUpstreams(a.Definition)
 	return a
 }
@@ -172,7 +187,7 @@ func (q *Queue) Policies() *Applied {
 
 // Argument returns the effective value of an argument such as "x-max-length", or nil. If both the
 // queue and a policy set the argument, the smaller number wins. For values that are not numbers, the
-// queue's value wins.
+// queue's value wins, but see OverflowByPolicy.
 func (q *Queue) Argument(name string) any {
 	own, applied := q.Arguments[name], q.Policies()
 	if applied == nil {
@@ -182,10 +197,17 @@ func (q *Queue) Argument(name string) any {
 	switch {
 	case !found:
 		return own
-	case own == nil:
+	case own == nil, name == "x-overflow" && applied.overrules && q.Type == "quorum":
 		return set
 	}
 	return smaller(own, set)
+}
+
+// OverflowByPolicy reports whether a policy overrules the queue's own x-overflow. As in RabbitMQ, only
+// a quorum queue allows that.
+func (q *Queue) OverflowByPolicy() bool {
+	own, has := q.Arguments["x-overflow"].(string)
+	return has && q.Argument("x-overflow") != own
 }
 
 // updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
@@ -282,7 +304,7 @@ func (o deletePolicy) apply(s *State, _ *Effects) OpResult {
 
 func parsePolicy(r *varint.Reader) Policy {
 	p := Policy{Vhost: r.Text(), Name: r.Text()}
-	r.Flags(&p.Operator)
+	r.Flags(&p.Operator, &p.Revised)
 	p.Pattern, p.ApplyTo = r.Text(), r.Text()
 	p.Priority = int64(r.Uint64())
 	p.Definition = parseTable(r)
@@ -292,7 +314,7 @@ func parsePolicy(r *varint.Reader) Policy {
 // AppendPutPolicy appends an op that creates or replaces a policy; see also CheckPolicyLevel. It
 // returns the same errors as AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
-	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
+	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator, p.Revised)
 	d = binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
 	return appendTable(dst, d, p.Definition)
 }

@@ -20,14 +20,14 @@ type policyRule struct {
 }
 
 // policyRules lists the settings of RabbitMQ 3.10 to 4.x and its federation plugin, with their
-// error texts.
+// error texts. The queue types follow RabbitMQ 4.2; see also formerRules.
 var policyRules = []policyRule{
 	{"expires", true, true, true, atLeast(1), "is not a valid queue expiry"},
 	{"message-ttl", true, true, true, atLeast(0), "is not a valid message TTL"},
 	{"max-length", true, true, true, atLeast(0), "is not a valid maximum length"},
 	{"max-length-bytes", true, true, true, atLeast(0), "is not a valid maximum length in bytes"},
-	{"max-in-memory-length", true, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
-	{"max-in-memory-bytes", true, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
+	{"max-in-memory-length", false, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
+	{"max-in-memory-bytes", false, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
 	{"delivery-limit", false, true, true, atLeast(math.MinInt64), "is not a valid delivery limit"},
 	{"overflow", true, true, true, among("drop-head", "reject-publish", "reject-publish-dlx"), "is not a valid overflow value"},
 	{"dead-letter-exchange", true, true, false, isText, "is not a valid dead letter exchange name"},
@@ -37,11 +37,11 @@ var policyRules = []policyRule{
 	{"queue-mode", true, false, false, among("default", "lazy"), "is not a valid queue-mode value"},
 	{"queue-version", true, true, true, among(int64(1), int64(2)), "is not a valid queue-version value"},
 	{"queue-master-locator", true, false, true, among("min-masters", "balanced", "client-local", "random"), "invalid queue-master-locator value"},
-	{"queue-leader-locator", false, true, false, among("client-local", "balanced", "random", "least-leaders"), "invalid queue-leader-locator value"},
+	{"queue-leader-locator", true, true, false, among("client-local", "balanced", "random", "least-leaders", "min-masters"), "invalid queue-leader-locator value"},
 	{"ha-mode", true, false, true, among("all", "exactly", "nodes"), "is not a valid ha-mode value"},
 	{"ha-params", true, false, true, anything, ""},
 	{"ha-sync-mode", true, false, true, among("manual", "automatic"), `ha-sync-mode must be "manual" or "automatic"`},
-	{"ha-sync-batch-size", true, false, false, atLeast(1), "is not a valid ha-sync-batch-size"},
+	{"ha-sync-batch-size", true, true, false, atLeast(1), "is not a valid ha-sync-batch-size"},
 	{"ha-promote-on-shutdown", true, false, false, among("always", "when-synced"), `ha-promote-on-shutdown must be "always" or "when-synced"`},
 	{"ha-promote-on-failure", true, false, false, among("always", "when-synced"), `ha-promote-on-failure must be "always" or "when-synced"`},
 	{"target-group-size", false, true, true, atLeast(1), "is not a valid qq target count value"},
@@ -132,6 +132,9 @@ func (p *Policy) UnknownSettings() []string {
 // Version 0.2.0 behaves differently in two cases: it lets a negative delivery limit override other
 // limits, and it applies a policy with target-group-size to classic queues too.
 func (p *Policy) FormatLevel() uint64 {
+	if p.Revised {
+		return RevisionLevel
+	}
 	if p.deduplicates() {
 		return FeatureLevel
 	}
@@ -147,6 +150,8 @@ func CheckPolicyLevel(level uint64, list ...Policy) error {
 	for i := range list {
 		if p := &list[i]; p.deduplicates() && level < FeatureLevel {
 			return fmt.Errorf("policy %q in vhost %q: deduplication needs release 0.3.0: upgrade all brokers first", p.Name, p.Vhost)
+		} else if p.Revised && level < RevisionLevel {
+			return fmt.Errorf("policy %q in vhost %q: it follows the rules of release 0.4.0: upgrade all brokers first", p.Name, p.Vhost)
 		} else if p.FormatLevel() > max(level, 1) {
 			return fmt.Errorf("policy %q in vhost %q: a broker of release 0.2.0 knows neither target-group-size nor a negative delivery-limit: upgrade all brokers first", p.Name, p.Vhost)
 		}

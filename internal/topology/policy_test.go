@@ -129,3 +129,68 @@ func TestNewerOperatorPolicyKeysAreAccepted(t *testing.T) {
 		}
 	}
 }
+
+// The lists are the "unsupported_policies" of RabbitMQ 4.2.5's queue types.
+func TestPoliciesSkipTheQueueTypesThatRabbitMQSkips(t *testing.T) {
+	const streams = "max-age stream-max-segment-size-bytes initial-cluster-size "
+	for queueType, skipped := range map[string]string{
+		"classic": streams + "delivery-limit dead-letter-strategy max-in-memory-length max-in-memory-bytes target-group-size",
+		"quorum":  streams + "queue-mode ha-mode ha-params ha-sync-mode ha-promote-on-shutdown ha-promote-on-failure queue-master-locator",
+	} {
+		for _, r := range policyRules {
+			p := Policy{ApplyTo: "all", Definition: amqp.Table{r.name: 1}}
+			p.Revise(RevisionLevel)
+			compiled, _ := newPolicy(p)
+			if want := !slices.Contains(strings.Fields(skipped), r.name); compiled.appliesTo(queueType) != want {
+				t.Errorf("%s applies to a %s queue: %t, want %t", r.name, queueType, !want, want)
+			}
+		}
+	}
+}
+
+func TestAPolicyKeepsItsRulesUntilItChanges(t *testing.T) {
+	for _, c := range []struct {
+		queueType, key, argument string
+		value, former, revised   any
+	}{
+		{"classic", "queue-leader-locator", "x-max-length", "balanced", nil, int64(5)},
+		{"classic", "max-in-memory-length", "x-max-length", int64(1), int64(5), nil},
+		{"quorum", "overflow", "x-overflow", "drop-head", "reject-publish", "drop-head"},
+		{"classic", "overflow", "x-overflow", "drop-head", "reject-publish", "reject-publish"},
+	} {
+		d := newDriver(t)
+		d.do(AppendRaiseFormatLevel(nil, RevisionLevel-1))
+		d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: c.queueType, Arguments: amqp.Table{"x-overflow": "reject-publish"}})
+		write := func(when string, priority int64, want any) {
+			p := Policy{Name: "p", ApplyTo: "all", Priority: priority, Definition: amqp.Table{c.key: c.value, "max-length": int64(5)}}
+			p.Revise(d.state.FormatLevel())
+			d.put(p)
+			running := d.state
+			d.restart()
+			saved, _ := d.state.Extract(Selection{})
+			for _, s := range []*State{running, d.state, saved} {
+				if got := s.Queue("/", "q").Argument(c.argument); got != want {
+					t.Errorf("%s, %s queue, %s: %s is %v, want %v", c.key, c.queueType, when, c.argument, got, want)
+				}
+			}
+		}
+		write("before the upgrade", 0, c.former)
+		d.do(AppendRaiseFormatLevel(nil, RevisionLevel))
+		write("repeated", 0, c.former)
+		write("changed", 1, c.revised)
+		if CheckPolicyLevel(RevisionLevel-1, d.state.Policies()...) == nil {
+			t.Errorf("%s: the level before accepts a revised policy, want a refusal", c.key)
+		}
+	}
+}
+
+func TestThePolicyThatSetsTheOverflowDecidesWhetherItWins(t *testing.T) {
+	d := newDriver(t)
+	q := d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: "quorum", Arguments: amqp.Table{"x-overflow": "reject-publish"}})
+	d.put(Policy{Name: "new", ApplyTo: "all", Revised: true, Definition: amqp.Table{"overflow": "reject-publish-dlx"}})
+	alone := q.OverflowByPolicy()
+	d.put(Policy{Name: "old", Operator: true, ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}})
+	if got := q.Argument("x-overflow"); !alone || got != "reject-publish" {
+		t.Errorf("the new policy won: %t; beside the old one, the overflow is %v; want true and reject-publish", alone, got)
+	}
+}

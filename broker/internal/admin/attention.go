@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"math"
 	"strings"
 	"time"
@@ -79,7 +78,11 @@ func attentionOf(q *httpapi.Queue, now time.Time) (a attention) {
 		a |= noConsumers
 	}
 	length, bytes := q.Ready, q.BytesReady
-	if overflow, _ := cmp.Or(q.Arguments["x-overflow"], q.Effective["overflow"]).(string); q.Delayed > 0 && strings.HasPrefix(overflow, "reject-publish") {
+	overflow, own := q.Arguments["x-overflow"].(string)
+	if !own || q.OverflowByPolicy {
+		overflow, _ = q.Effective["overflow"].(string)
+	}
+	if q.Delayed > 0 && strings.HasPrefix(overflow, "reject-publish") {
 		length, bytes = length+q.Delayed, q.Bytes-q.BytesUnacked // Delayed messages can fill such a queue.
 	}
 	if float64(length) >= nearLimitFraction*limitOf(q, "max-length") || float64(bytes) >= nearLimitFraction*limitOf(q, "max-length-bytes") {

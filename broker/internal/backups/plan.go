@@ -82,6 +82,9 @@ func compare(wanted, now *topology.State, by string) *plan {
 		p.existing[q] = existing
 	}
 	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one topology.Policy) string {
+		if slices.ContainsFunc(now.Policies(), one.SameAs) {
+			return ""
+		}
 		return fmt.Sprintf("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
 	})
 	p.compareUsers(wanted, now, by)

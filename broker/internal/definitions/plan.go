@@ -2,7 +2,6 @@ package definitions
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
@@ -154,9 +153,10 @@ func (p *plan) planPolicies(d *File) error {
 		if problem := topology.CheckName(wanted.Name); problem != "" {
 			return problem
 		}
-		if p.keep(reflect.DeepEqual(there[wanted.Key()], wanted)) {
+		if p.keep(there[wanted.Key()].SameAs(wanted)) {
 			return ""
 		}
+		wanted.Revise(p.rules.level)
 		there[wanted.Key()] = wanted // If the file has the same policy twice, the last one wins.
 		if without := wanted.WithoutEffect(); without != "" {
 			p.warnings = append(p.warnings, at.String()+": "+without)

@@ -38,13 +38,14 @@ type StartupConfig struct {
 // Load applies a file, unless the cluster has already applied it. If some broker runs a release that
 // is too old for the file, Load returns and the file is applied later.
 func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig) error {
-	level := uint64(1)
+	level, wanted := uint64(1), uint64(1) // The file needs the first level, and waits briefly for the second.
 	for _, p := range f.File.Policies {
 		level = max(level, p.Is.FormatLevel())
+		p.Is.Revise(topology.FormatLevel)
+		wanted = max(wanted, p.Is.FormatLevel())
 	}
-	wanted := level // Links never postpone the file: below LinkLevel they are stored, but stay stopped.
-	if f.File.HasLinks() {
-		wanted = max(level, topology.LinkLevel)
+	if f.File.HasLinks() { // Below LinkLevel, links are stored, but stay stopped.
+		wanted = max(wanted, topology.LinkLevel)
 	}
 	life.SetNotReady("definitions are being applied")
 	for waited := time.Duration(0); s.Metadata.FormatLevel() < wanted && waited < formatTimeout; waited += formatInterval {

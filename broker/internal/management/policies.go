@@ -16,6 +16,7 @@ func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool
 	if problem := topology.CheckPolicy(&p); problem != "" {
 		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, "Validation failed\n\n"+problem+"\n") // RabbitMQ uses the same text.
 	}
+	p.Revise(s.Metadata.FormatLevel())
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p); err != nil {
 		return false, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}

@@ -165,6 +165,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		}
 		if applied := q.Policies(); applied != nil {
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = httpapi.OrNull(applied.Policy), httpapi.OrNull(applied.Operator), applied.Definition
+			queues[i].OverflowByPolicy = q.OverflowByPolicy()
 		}
 		if q.Owner != "" { // A connection at another broker is shown by its id.
 			queues[i].Owner = &httpapi.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}

@@ -36,6 +36,20 @@ func (m *Store) warnOfDrops(queues ...*topology.Queue) {
 	}
 }
 
+// warnOfFormerRules names the policies that are not revised. It does so once, as soon as a change would revise them.
+func (r *replica) warnOfFormerRules() {
+	if r.rulesChecked || !r.quorums.known.Load() || r.mu.state.FormatLevel() < topology.RevisionLevel {
+		return
+	}
+	r.rulesChecked = true
+	for _, p := range r.mu.state.Policies() {
+		if p.HasFormerRules() {
+			r.store.Logger.Warn("a policy keeps the rules of release 0.3.0 until you change it: see \"Policies from earlier releases\" in docs/compatibility.md",
+				"policy", p.Name, "vhost", p.Vhost, "operator", p.Operator)
+		}
+	}
+}
+
 // applyPolicies applies the queues' current policy settings in the groups that this broker leads.
 func (m *Store) applyPolicies(queues []*topology.Queue) {
 	m.Observer.OnPolicies(queues)

@@ -55,6 +55,8 @@ type replica struct {
 	started atomic.Bool
 	// announced is the applied index that was last sent to the other brokers.
 	announced uint64
+	// rulesChecked is true once warnOfFormerRules has looked at the policies.
+	rulesChecked bool
 	// linksChanged is described at Store.LinksChanged. linksVersion is the version of the links and
 	// their assignments at the time of the last signal on that channel.
 	linksChanged chan struct{}
@@ -217,6 +219,7 @@ func (r *replica) AfterRound() {
 		}
 	}
 	r.raiseFormatLevel()
+	r.warnOfFormerRules()
 	r.alignMembers()
 	r.releaseHeld()
 	r.server.AfterRound()

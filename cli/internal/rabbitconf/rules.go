@@ -158,7 +158,7 @@ var rules = []rule{
 	{key: "cluster_keepalive_interval", why: tuned},
 	{key: "mirroring_sync_batch_size", why: tuned},
 	{key: "queue_master_locator", why: "use the classic queue argument x-queue-master-locator, or the policy key queue-master-locator"},
-	{key: "queue_leader_locator", why: "use the quorum queue argument x-queue-leader-locator, or the policy key queue-leader-locator"},
+	{key: "queue_leader_locator", why: "use the queue argument x-queue-leader-locator, or the policy key queue-leader-locator"},
 	{key: "consumer_timeout", flag: "consumer-timeout", into: consumerTimeout},
 	{key: "log.console.level", flag: "log-level", into: level},
 	{key: "log.file.level", flag: "log-level", into: level, yields: "log.console.level"},

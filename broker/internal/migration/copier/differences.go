@@ -59,7 +59,11 @@ func differenceOf(there, here any) string {
 		if u := there.(*definitions.User); u.Password == nil && !sameLogin(&u.User, &here.User) {
 			return "its password hash or its tags differ between the two sides"
 		}
-	case *topology.Permission, *topology.TopicPermission, *topology.Policy:
+	case *topology.Policy:
+		if !here.SameAs(*there.(*topology.Policy)) {
+			return "it differs between the two sides"
+		}
+	case *topology.Permission, *topology.TopicPermission:
 		if !reflect.DeepEqual(there, here) {
 			return "it differs between the two sides"
 		}
