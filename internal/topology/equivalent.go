@@ -79,7 +79,9 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 // (docs/compatibility.md 3). If not, it returns error 406, which names the first difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)
-	if existing.Kind != wanted.Kind {
+	// LavinMQ exports a type with its argument for delays as DelayedKind, and its clients may use either form.
+	sameDelayed := existing.Delays() && wanted.Delays() && existing.EffectiveKind() == wanted.EffectiveKind()
+	if existing.Kind != wanted.Kind && !sameDelayed {
 		return inequivalent("type", what, quoted(wanted.Kind), quoted(existing.Kind))
 	}
 	if e := checkField("durable", what, existing.Durable, wanted.Durable); e != nil {

@@ -59,6 +59,11 @@ func (e *Exchange) EffectiveKind() string {
 	return name
 }
 
+// Delays reports whether the exchange delays messages in RabbitMQ's plugin or in LavinMQ.
+func (e *Exchange) Delays() bool {
+	return e.Kind == DelayedKind || e.Arguments["x-delayed-exchange"] == true
+}
+
 // IsKnownKind reports whether this release has the exchange type.
 func IsKnownKind(name string) bool { return kinds[name] != noKind || name == DelayedKind }
 

@@ -72,6 +72,9 @@ func readDefinitions(text []byte, in definedIn, skips tolerance) (*definitions.F
 		return r.addParameter(topology.Parameter{Vhost: at.Vhost, Component: p.Component, Name: p.Name, Value: string(p.Value)}, at)
 	})
 	r.readObjects()
+	if sections["lavinmq_version"] != nil {
+		r.FitLavinMQ()
+	}
 	return &r.File, r.err
 }
 
@@ -260,6 +263,9 @@ func (r *definitionsReader) addParameter(p topology.Parameter, at definitions.Po
 
 func (r *definitionsReader) readObjects() {
 	eachDefined(r, "exchanges", func(x *exchangeDefinition, at definitions.Position) string {
+		if x.Type == "x-delayed-exchange" { // Some releases of LavinMQ export the type under this name.
+			x.Type = topology.DelayedKind
+		}
 		define(&r.Exchanges, at, topology.Exchange{
 			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tableOf[amqp.Table](x.Arguments),
 		})

@@ -91,6 +91,7 @@ func (d *File) Append(name string, other *File) {
 	appendSection(&d.Queues, name, other.Queues)
 	appendSection(&d.Exchanges, name, other.Exchanges)
 	appendSection(&d.Bindings, name, other.Bindings)
+	d.LeftOut = append(d.LeftOut, other.LeftOut...)
 }
 
 func appendSection[T any](to *[]Defined[T], name string, section []Defined[T]) {

@@ -195,3 +195,46 @@ func (p *plan) planBindings(d *File) error {
 		return ""
 	})
 }
+
+// warnOfDelayedDeadLetters warns once of each dead-letter exchange in the file that is, or leads to, a
+// delayed exchange. RabbitMQ's plugin delays a dead letter there by its x-delay, and MirrorMQ does not.
+func (p *plan) warnOfDelayedDeadLetters(d *File) error {
+	sources, delayed := make(map[key][]string), []key(nil)
+	for _, x := range d.Exchanges {
+		if x.Is.Delays() {
+			delayed = append(delayed, key{x.Is.Vhost, x.Is.Name})
+		}
+		if alternate, _ := x.Is.Arguments["alternate-exchange"].(string); alternate != "" {
+			sources[key{x.Is.Vhost, alternate}] = append(sources[key{x.Is.Vhost, alternate}], x.Is.Name)
+		}
+	}
+	for _, b := range d.Bindings {
+		if to := (key{b.Is.Vhost, b.Is.Destination}); b.Is.ToExchange {
+			sources[to] = append(sources[to], b.Is.Source)
+		}
+	}
+	leadsTo := make(map[key]string)
+	for _, x := range delayed {
+		for open := []string{x.name}; len(open) > 0; open = open[1:] {
+			if from := (key{x.vhost, open[0]}); leadsTo[from] == "" {
+				leadsTo[from], open = x.name, append(open, sources[from]...)
+				delete(sources, from)
+			}
+		}
+	}
+	warn := func(at Position, exchange any) {
+		name, _ := exchange.(string)
+		if x := leadsTo[key{at.Vhost, name}]; x != "" {
+			delete(leadsTo, key{at.Vhost, name})
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: dead letters pass the delayed exchange '%s' without a delay, "+
+				"so retries would not pause: use delayed retry (docs/retries.md)", at, x))
+		}
+	}
+	for _, q := range d.Queues {
+		warn(q.At, q.Is.Arguments["x-dead-letter-exchange"])
+	}
+	for _, one := range d.Policies {
+		warn(one.At, one.Is.Definition["dead-letter-exchange"])
+	}
+	return nil
+}

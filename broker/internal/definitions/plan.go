@@ -56,6 +56,7 @@ func newPlan(now *topology.State, d *File, o Options, copies int, level uint64) 
 	defer func() { p.now = nil }() // The state is valid only under the caller's lock.
 	for _, step := range []func(*File) error{
 		p.planVhosts, p.planUsers, p.planPermissions, p.planPolicies, p.planExchanges, p.planQueues, p.planBindings, p.planRules, p.checkRoom,
+		p.warnOfDelayedDeadLetters,
 	} {
 		if err := step(d); err != nil {
 			return nil, err

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/pattern"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -112,7 +111,7 @@ func (d *File) RemoveSettings(reason string, choose func(*topology.Policy) []str
 			one.Is.Definition = rest
 			d.LeftOut = append(d.LeftOut, one.At.LeftOut(settings, reason))
 		case d.OverridesAnother(&one.Is):
-			one.Is.Definition = amqp.Table{"queue-version": int64(2)} // A policy needs a setting, and this one has no effect.
+			one.Is.Definition = noSetting()
 			d.LeftOut = append(d.LeftOut, one.At.LeftOut(settings, reason+"; the policy stays, because it may override another one"))
 		default:
 			d.LeftOut = append(d.LeftOut, one.At.LeftOut("", settings+": "+reason))

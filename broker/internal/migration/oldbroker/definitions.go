@@ -18,6 +18,9 @@ import (
 // sections holds the lists of an export, by their keys.
 type sections map[string][]gjson.Result
 
+// lavinMQKey marks the definitions of LavinMQ, whose policies the import adapts. In sections, it has one value or none.
+const lavinMQKey = "lavinmq_version"
+
 var (
 	// vhostSections are the lists whose objects belong to a vhost.
 	vhostSections = []string{"permissions", "topic_permissions", "policies", "parameters", "exchanges", "queues", "bindings"}
@@ -99,7 +102,7 @@ func sectionsOf(export gjson.Result) (sections, error) {
 	if !export.IsObject() {
 		return nil, errors.New("the old broker's definitions must be a JSON object")
 	}
-	s := make(sections)
+	s := sections{lavinMQKey: export.Get(lavinMQKey).Array()}
 	for _, name := range allSections {
 		list := export.Get(name)
 		if list.Type != gjson.Null && !list.IsArray() {
@@ -121,6 +124,9 @@ func (s sections) encode() []byte {
 			objects[i] = object.Raw
 		}
 		parts = append(parts, `"`+name+`":[`+strings.Join(objects, ",")+"]")
+	}
+	for _, version := range s[lavinMQKey] {
+		parts = append(parts, `"`+lavinMQKey+`":`+version.Raw)
 	}
 	return []byte("{" + strings.Join(parts, ",") + "}")
 }

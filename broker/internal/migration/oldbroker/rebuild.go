@@ -32,6 +32,11 @@ func (c *Client) rebuild(ctx context.Context, me *account) (s sections, unread [
 	if s, err = c.rebuildObjects(ctx); err != nil {
 		return nil, nil, err
 	}
+	overview, err := c.get(ctx, "overview", nil)
+	if err != nil && !errors.Is(err, ErrUnavailable) {
+		return nil, nil, err
+	}
+	s[lavinMQKey] = overview.Get(lavinMQKey).Array()
 	for _, list := range optionalLists {
 		objects, err := []gjson.Result(nil), ErrUnavailable
 		if !list.adminOnly || me.isAdministrator() {

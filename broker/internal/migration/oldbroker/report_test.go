@@ -94,6 +94,20 @@ func TestReportOnLavinMQ(t *testing.T) {
 	}
 }
 
+func TestDefinitionsOfLavinMQStayMarked(t *testing.T) {
+	for _, tag := range []string{"administrator", "monitoring"} { // The second user may not export.
+		const marked = `{"lavinmq_version":"4.0.0"}`
+		old := played("", answers{
+			"whoami": `{"name":"me","tags":"` + tag + `"}`, "overview": marked, "definitions": marked,
+			"exchanges/%2F": `[]`, "queues/%2F": `[]`, "bindings/%2F": `[]`,
+		})
+		text, _, err := clientOf(t, old, Config{}).Definitions(t.Context())
+		if err != nil || !strings.HasSuffix(string(text), marked[1:]) {
+			t.Errorf("%s: the definitions are %s (error %v), want LavinMQ's version in them", tag, text, err)
+		}
+	}
+}
+
 func TestReportOnASharedPlanOfCloudAMQP(t *testing.T) {
 	s := surveyOf(t, answers{
 		"whoami": `{"name":"me","tags":["policymaker"]}`, "overview": `{"rabbitmq_version":"4.1.0"}`, "vhosts": `[{"name":"me"}]`,
