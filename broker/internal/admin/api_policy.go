@@ -34,6 +34,7 @@ func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 		{path + "/*/*", need, map[string]handler{
 			http.MethodGet: with(s.policy), http.MethodPut: with(s.putPolicy), http.MethodDelete: with(s.deletePolicy),
 		}},
+		{path + "/*/*/losses", need, map[string]handler{http.MethodPost: s.limiters.reads.limitAPI(with(s.policyLosses))}},
 	}
 }
 
@@ -126,20 +127,38 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 // invalid formats a validation error for a parameter or policy as RabbitMQ does.
 func invalid(reason string) string { return "Validation failed\n\n" + reason + "\n" }
 
-func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
+// requested reads the policy in a request's body. If the body is invalid, it answers the request.
+func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topology.Policy, ok bool) {
 	var body policyRequest
 	if !decode(w, r, &body) {
-		return
+		return p, false
 	}
 	p, problem := body.policy()
 	if problem != "" {
 		badRequest(w, problem)
-		return
 	}
 	p.Vhost, p.Name, p.Operator = at.vhost, at.name, at.operator
-	s.change(w, r, at.what()+" put over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
-		return s.config.Source.PutPolicy(r.Context(), p)
-	})
+	return p, problem == ""
+}
+
+func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
+	if p, ok := at.requested(w, r); ok {
+		s.change(w, r, at.what()+" put over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
+			return s.config.Source.PutPolicy(r.Context(), p)
+		})
+	}
+}
+
+func (s *Server) policyLosses(w http.ResponseWriter, r *http.Request, at policyPath) {
+	p, ok := at.requested(w, r)
+	if !ok {
+		return
+	}
+	if losses, err := s.config.Source.PolicyLosses(p); err != nil {
+		s.answerFailure(r.Context(), w, err)
+	} else {
+		writeJSON(w, notNil(losses))
+	}
 }
 
 func (s *Server) deletePolicy(w http.ResponseWriter, r *http.Request, at policyPath) {

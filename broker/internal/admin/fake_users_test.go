@@ -116,6 +116,8 @@ func (f *fakeAccess) PutPolicy(_ context.Context, p topology.Policy) (bool, erro
 	return !replaced, f.err
 }
 
+func (f *fakeAccess) PolicyLosses(topology.Policy) ([]httpapi.PolicyLoss, error) { return nil, f.err }
+
 func (f *fakeAccess) DeletePolicy(_ context.Context, vhost, name string, operator bool) error {
 	if !f.removePolicy(vhost, name, operator) {
 		return httpapi.ErrNotFound

@@ -18,6 +18,7 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	play(t, s, "maker", []exchange{
 		{"PUT", "policies/%2f/p", body, 201, ""},
 		{"PUT", "policies/%2f/p", body, 204, ""},
+		{"POST", "policies/%2f/p/losses", body, 200, "[]"},
 		{"GET", "policies/%2f/p", "", 200, view},
 		{"PUT", "operator-policies/%2f/p", body, 401, "Not administrator user"},
 	})
@@ -28,6 +29,7 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	})
 	play(t, s, "stranger", []exchange{
 		{"GET", "policies", "", 200, "[]"},
+		{"POST", "policies/%2f/p/losses", body, 401, "access virtual host"},
 		{"PUT", "policies/%2f/p", body, 401, "access virtual host"},
 	})
 	play(t, s, "guest", []exchange{

@@ -144,6 +144,9 @@ type Access interface {
 	Policies() []topology.Policy
 	// PutPolicy creates or replaces a policy.
 	PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error)
+	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
+	// definition stands for its deletion.
+	PolicyLosses(p topology.Policy) ([]httpapi.PolicyLoss, error)
 	DeletePolicy(ctx context.Context, vhost, name string, operator bool) error
 }
 

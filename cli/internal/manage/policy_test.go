@@ -127,6 +127,7 @@ func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 	run := startShell(t)
 	for name, flags := range map[string]string{
 		"a": "", "b": "--dead-letter x", "c": "--overflow reject-publish", "d": "--max-length 10", "full": "--max-length-bytes 100000",
+		"quorum": "--overflow reject-publish --arg x-queue-type=quorum", "placed": "--arg x-queue-leader-locator=balanced",
 	} {
 		run("queue declare "+name+" "+flags).Want(t, exit.OK)
 		run("publish "+name+" --count 10 --size 10000").Want(t, exit.OK)
@@ -137,11 +138,18 @@ func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 		{"set cap ^b$ --operator --max-length 2", `dead-letters 8 of the 10 messages in queue "b"`},
 		{"delete wide", `deletes 7 of the 10 messages in queue "a"`},
 		{"set bytes ^d$ --max-length-bytes 45000", `deletes about 6 of the 10 messages in queue "d"`},
+		{"set roomy ^full$ --max-length 10", ""},
+		{"set over ^(c|quorum)$ --max-length 9 --overflow drop-head --priority 9", `deletes 1 of the 10 messages in queue "quorum"`},
+		{`set place ^placed$ --max-length 8 --arg max-in-memory-length:=1`, ""},
+		{`set place ^placed$ --max-length 8 --arg queue-leader-locator=balanced`, `deletes 2 of the 10 messages in queue "placed"`},
 	} {
 		r := run("policy "+c.line).Want(t, exit.OK, c.want)
-		if c.want == "" && strings.Contains(r.Stderr, "warning") {
-			t.Errorf("%s: want no warning, got %s", c.line, r.Stderr)
+		if c.want == "" && (strings.Contains(r.Stderr, "length limit") || strings.Contains(r.Stderr, "cannot tell")) {
+			t.Errorf("%s: want no warning of losses, got %s", c.line, r.Stderr)
 		}
+	}
+	if shown := run("queue show quorum").Stdout; !strings.Contains(shown, `"reject-publish" (overruled by a policy)`) {
+		t.Errorf("queue show printed %s, want the argument marked as overruled", shown)
 	}
 }
 

@@ -108,6 +108,7 @@ export interface Queue {
   policy: string | null;
   operator_policy: string | null;
   effective_policy_definition: Table;
+  overflow_by_policy?: boolean;
   leader?: string;
   members?: string[];
   group: number;

@@ -7,7 +7,6 @@ import { blank, entriesOf, read, tableOf } from "../src/settings/entry";
 import { overruled } from "../src/settings/overruled";
 import { amountOf, amountText } from "../src/settings/units";
 import type { Table } from "../src/types";
-import { lossOf } from "../src/views/losses";
 
 const setting = (name: string, kind: Setting["kind"], more = {}): Setting => ({
   name,
@@ -89,18 +88,8 @@ test("of an argument and a policy, the smaller number wins, and otherwise the ar
   }
 });
 
-test("a length limit costs the messages above it, unless the queue refuses publishes instead", () => {
-  const effective_policy_definition = { overflow: "reject-publish" };
-  const q = {
-    name: "q",
-    arguments: {},
-    effective_policy_definition,
-    messages_ready: 7274,
-    message_bytes_ready: 72_740,
-  };
-  assert.equal(lossOf(q, { "max-length": 100 }, false), 7174);
-  assert.equal(lossOf(q, { "max-length": 100, "max-length-bytes": 505 }, false), 7224);
-  assert.equal(lossOf(q, { "max-length": 8000 }, false), 0);
-  assert.equal(lossOf(q, { "max-length": 100, overflow: "reject-publish-dlx" }, false), 0);
-  assert.equal(lossOf(q, { "max-length": 100 }, true), 0, "an operator policy keeps the policy's overflow");
+test("the broker tells whose overflow wins", () => {
+  const q = { arguments: { "x-overflow": "drop-head" }, effective_policy_definition: { overflow: "reject-publish" } };
+  assert.equal(overruled(q, "x-overflow"), false);
+  assert.equal(overruled({ ...q, overflow_by_policy: true }, "x-overflow"), true);
 });

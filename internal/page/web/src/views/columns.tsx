@@ -4,7 +4,7 @@ import { Check } from "../form";
 import { age, change, count, moment, rate, size, until, value } from "../format";
 import { Menu } from "../menu";
 import { link } from "../route";
-import { overruled } from "../settings/overruled";
+import { overruled, type Ruled } from "../settings/overruled";
 import type { Column } from "../table";
 import type { Queue } from "../types";
 import { Badge } from "../ui";
@@ -30,7 +30,7 @@ const shortNames: Record<string, string> = {
 
 /** featuresOf returns a badge and its explanation for each setting of a queue, declared or set by a policy. */
 export function featuresOf(
-  q: Pick<Queue, "durable" | "exclusive" | "auto_delete" | "arguments" | "effective_policy_definition">,
+  q: Ruled & Pick<Queue, "durable" | "exclusive" | "auto_delete">,
 ): [text: string, detail: string][] {
   const found = new Map<string, string[]>();
   const add = (key: string, detail: string) => {
@@ -91,7 +91,7 @@ const columns: QueueColumn[] = [
   },
   {
     title: "Features",
-    fields: "durable,exclusive,auto_delete,arguments,effective_policy_definition",
+    fields: "durable,exclusive,auto_delete,arguments,effective_policy_definition,overflow_by_policy",
     optional: true,
     cell: (q) =>
       q.durable !== undefined && ( // The fields are missing until the first response after the user's choice.

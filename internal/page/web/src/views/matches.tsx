@@ -6,7 +6,7 @@ const shown = 8;
 const fetched = 500;
 
 /** Preview is a policy that is not saved yet. */
-export interface Preview {
+interface Preview {
   policy: Pick<Policy, "vhost" | "name" | "pattern" | "priority">;
   types?: string[]; // the policy applies only to queues of these types
   operator: boolean;
@@ -24,7 +24,7 @@ function tester(pattern: string): RegExp | undefined {
 }
 
 /** selection tells which queues or exchanges a policy applies to. It has no matches if the pattern is unusable. */
-export function selection({ policy: p, types, operator, rivals }: Preview) {
+function selection({ policy: p, types, operator, rivals }: Preview) {
   // The broker's filter for lists ignores case unless told otherwise. Unlike a policy, it takes no lookaheads.
   const inBrowser = /\(\?[=!]/.test(p.pattern);
   const test = inBrowser ? tester(p.pattern) : /^/;

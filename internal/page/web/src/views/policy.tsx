@@ -13,7 +13,7 @@ export type Edited = { policy: Partial<Policy>; kind: "policies" | "operator-pol
 const queueTypes = ["classic", "quorum"];
 
 /** narrows reports whether a setting limits its whole policy to one queue type. Some do so only as arguments. */
-const narrows = (s: Setting) => !!s.types?.length && !/^(max-in-memory|queue-version|stream-filter)/.test(s.name);
+const narrows = (s: Setting) => !!s.types?.length && !/^(ha-sync-batch|queue-version|stream-filter)/.test(s.name);
 
 /** useKeys returns the settings that such a policy can have. */
 function useKeys(operator: boolean, to: string): Setting[] {
@@ -71,7 +71,7 @@ export function EditPolicy({
     if (!p.name) await mustBeNew(path, `a policy “${name}”`);
     const body = { pattern, "apply-to": to, priority: +priority, definition };
     const about = path + stringify(body);
-    const losses = asked?.agreed && asked.about === about ? "" : await lossesOf(ofQueues, definition);
+    const losses = asked?.agreed && asked.about === about ? "" : await lossesOf(path, body);
     if (losses) {
       ask({ about, agreed: false });
       throw new Error(`${losses} Only a dead-letter exchange keeps them. To go on, tick the box above.`);
