@@ -18,8 +18,14 @@ var vhostCommands = []command{
 	{"list_vhosts", "[--no-table-headers] [<column>, ...]", "lists vhosts", 0, -1, 0, connected, listVhosts},
 	{"set_vhost_tags", "<vhost> <tag> [...]", "replaces a vhost's tags", 1, -1, 0, connected, setVhostTags},
 	{"update_vhost_metadata", "<vhost> [--description|-d <description>] [--tags <tags>] [--default-queue-type <quorum|classic>]", "changes a vhost's description, tags or queue type", 1, 1, 0, connected, updateVhost},
-	{"enable_vhost_protection_from_deletion", "<vhost>", "protects a vhost from deletion", 1, 1, 0, connected, protectVhost("Protecting", http.MethodPost)},
-	{"disable_vhost_protection_from_deletion", "<vhost>", "allows a vhost to be deleted again", 1, 1, 0, connected, protectVhost("No longer protecting", http.MethodDelete)},
+	{"enable_vhost_deletion_protection", "<vhost>", "protects a vhost from deletion", 1, 1, 0, connected,
+		protectVhost("Protecting virtual host %q from removal by updating its metadata...", http.MethodPost)},
+	{"disable_vhost_deletion_protection", "<vhost>", "allows a vhost to be deleted again", 1, 1, 0, connected,
+		protectVhost("Removing deletion protection from virtual host %q by updating its metadata...", http.MethodDelete)},
+	{"enable_vhost_protection_from_deletion", "<vhost>", "is another name for enable_vhost_deletion_protection", 1, 1, 0, connected,
+		protectVhost("Protecting virtual host %q from deletion ...", http.MethodPost)},
+	{"disable_vhost_protection_from_deletion", "<vhost>", "is another name for disable_vhost_deletion_protection", 1, 1, 0, connected,
+		protectVhost("No longer protecting virtual host %q from deletion ...", http.MethodDelete)},
 	{"restart_vhost", "[--vhost <vhost>]", "checks that a vhost exists; a vhost can't stop on its own", 0, 0, 0, connected, restartVhost},
 	{"trace_off", "[--vhost <vhost>]", "checks that a vhost exists; tracing is always off", 0, 0, 0, connected, traceOff},
 }
@@ -90,9 +96,9 @@ func updateVhost(ctx context.Context, x *ctl, args []string) error {
 	return x.changeVhost(ctx, args[0], x.vhostMetadata())
 }
 
-func protectVhost(doing, method string) action {
+func protectVhost(banner, method string) action {
 	return func(ctx context.Context, x *ctl, args []string) error {
-		x.say("%s virtual host %q from deletion ...", doing, args[0])
+		x.say(banner, args[0])
 		return inVhost(args[0], x.api.Do(ctx, method, api.VhostPath(args[0])+"/deletion/protection", nil, nil))
 	}
 }
