@@ -5,8 +5,8 @@ import (
 	"archive/zip"
 	"compress/gzip"
 	"io"
+	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -44,21 +44,29 @@ func (r *release) archived(p program) ([]file, error) {
 	if p.system == "windows" {
 		binary += ".exe"
 	}
-	files := []file{{binary, p.path, true}}
-	for _, name := range []string{"LICENSE", "README.md", "CHANGELOG.md"} {
-		files = append(files, file{name, r.source(name), false})
-	}
-	manual, err := filepath.Glob(r.source("docs/*.*"))
+	files, err := r.manual()
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range manual {
-		files = append(files, file{"docs/" + filepath.Base(path), path, false})
-	}
+	files = append(files, file{binary, p.path, true}, file{"LICENSE", r.source("LICENSE"), false})
 	if p.system == "linux" {
 		files = append(files, file{"mirrormq.service", r.source(unitFile), false})
 	}
 	slices.SortFunc(files, func(a, b file) int { return strings.Compare(a.name, b.name) })
+	return files, nil
+}
+
+// manual returns the manual and the files that it links to. They keep their paths, so that the links work.
+func (r *release) manual() (files []file, _ error) {
+	for _, pattern := range []string{"README.md", "CHANGELOG.md", "docs/*.*", "packaging/monitoring/*.*", "packaging/kubernetes/*.*"} {
+		names, err := fs.Glob(os.DirFS(r.source(".")), pattern)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			files = append(files, file{name, r.source(name), false})
+		}
+	}
 	return files, nil
 }
 

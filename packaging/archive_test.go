@@ -3,7 +3,10 @@ package main
 import (
 	"archive/zip"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
@@ -31,6 +34,29 @@ func TestAnArchiveForWindows(t *testing.T) {
 	}
 	if _, there := has[dir+"mirrormq.service"]; there {
 		t.Error("the Windows archive should not hold a systemd unit")
+	}
+}
+
+// Only the links into the source of the tests may lead nowhere.
+func TestTheShippedManualHasTheFilesThatItLinksTo(t *testing.T) {
+	files, err := (&release{root: ".."}).manual()
+	must(t, err)
+	shipped := make(map[string]bool)
+	for _, f := range files {
+		shipped[f.name], shipped[path.Dir(f.name)] = true, true
+	}
+	link := regexp.MustCompile(`\]\(([\w./-]+)[)#]`)
+	for _, f := range files {
+		if path.Dir(f.name) != "docs" || path.Ext(f.name) != ".md" {
+			continue
+		}
+		text, err := os.ReadFile(f.source)
+		must(t, err)
+		for _, found := range link.FindAllStringSubmatch(string(text), -1) {
+			if target := path.Join("docs", found[1]); !shipped[target] && !strings.HasPrefix(target, "internal/") {
+				t.Errorf("%s links to %s, which the packages lack", f.name, target)
+			}
+		}
 	}
 }
 

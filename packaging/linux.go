@@ -98,15 +98,13 @@ func (r *release) installed(p program) (files.Contents, error) {
 		{Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace, FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}}, // The file may contain passwords.
 		{Source: completion, Destination: "/usr/share/bash-completion/completions/mirrormq"},
 		{Source: r.source("LICENSE"), Destination: "/usr/share/doc/mirrormq/copyright"},
-		{Source: r.source("README.md"), Destination: "/usr/share/doc/mirrormq/README.md"},
-		{Source: r.source("CHANGELOG.md"), Destination: "/usr/share/doc/mirrormq/CHANGELOG.md"},
 	}
-	manual, err := filepath.Glob(r.source("docs/*.md"))
+	manual, err := r.manual()
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range manual {
-		contents = append(contents, &files.Content{Source: path, Destination: "/usr/share/doc/mirrormq/docs/" + filepath.Base(path)})
+	for _, f := range manual {
+		contents = append(contents, &files.Content{Source: f.source, Destination: "/usr/share/doc/mirrormq/" + f.name})
 	}
 	for _, c := range contents {
 		if c.FileInfo == nil {
