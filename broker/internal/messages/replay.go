@@ -103,12 +103,10 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 		return err
 	}
 	running := j.replaysLike(refs)
-	select {
-	case running <- struct{}{}:
-		defer func() { <-running }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := j.acquire(ctx, running); err != nil {
+		return err
 	}
+	defer func() { <-running }()
 	reader := j.Bodies.Reader(ctx, new(slots.Slot))
 	defer reader.Release()
 	reader.Expect(upcomingRefs{group, refs})
@@ -134,6 +132,32 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 		}
 	}
 	return j.submit(ctx, batch)
+}
+
+// acquire takes a place in a semaphore. The jobs that wait for a place also wait for an alarm, all at
+// the same time. If they did that in turn, the last ones would time out before they are refused.
+func (j *replayJob) acquire(ctx context.Context, running chan<- struct{}) error {
+	for {
+		select {
+		case running <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(alarmPoll):
+			if err := j.checkAlarm(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// checkAlarm returns an error if an alarm doesn't end in time. The binding stays, because another client
+// may have made the same binding, and may rely on it.
+func (j *replayJob) checkAlarm(ctx context.Context) error {
+	if alarm := j.AwaitAlarm(ctx); alarm != "" {
+		return amqp.PreconditionFailed("%s: the new binding got only %d messages of the recent history: unbind, and bind again later", alarm, j.arrived)
+	}
+	return nil
 }
 
 // replaysLike returns the semaphore for a history with the given messages.
@@ -220,9 +244,8 @@ func (j *replayJob) submit(ctx context.Context, batch replayBatch) error {
 	if len(batch.messages) == 0 {
 		return nil
 	}
-	if alarm := j.AwaitAlarm(ctx); alarm != "" {
-		// The binding stays, because another client may have made the same binding, and may rely on it.
-		return amqp.PreconditionFailed("%s: the new binding got only %d messages of the recent history: unbind, and bind again later", alarm, j.arrived)
+	if err := j.checkAlarm(ctx); err != nil {
+		return err
 	}
 	for _, f := range batch.messages {
 		j.submitted[f]++
