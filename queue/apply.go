@@ -107,7 +107,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	}
 	if q == nil {
 		switch op.Kind {
-		case Delete, DeleteEmpty, Purge:
+		case Delete, DeleteEmpty, Purge, EndDelays:
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 		case Configure: // Malformed settings are an error even if the queue is gone.
 			_, err := op.Settings()
@@ -138,6 +138,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.purge(ordinal, q, op, fx)
 	case Due:
 		m.applyDue(q, op.Limit, fx)
+	case EndDelays:
+		m.endDelays(ordinal, q, op, fx)
 	case Reserve:
 		l := q.levelOf(uint64(op.UpTo))
 		l.HighWater = max(l.HighWater, op.UpTo)

@@ -13,6 +13,7 @@ type Browsed struct {
 	Redelivered bool
 	Unacked     bool  // a channel holds the message
 	EnqueuedAt  int64 // see Machine.readySince
+	Due         int64 // set by Machine.BrowseDelayed: when the delay or the pause ends, in Unix nanoseconds
 }
 
 // Browse calls fn for a queue's messages in id order, starting at the given id, until fn returns

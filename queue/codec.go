@@ -87,6 +87,8 @@ const (
 	DelayedArrived Kind = 36
 	// Sweep drops expired deduplication keys, or shortens the time of keys. See deduplication_sweep.go.
 	Sweep Kind = 37
+	// EndDelays cancels or releases delayed and paused messages for an operator. See delay_end.go.
+	EndDelays Kind = 38
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -94,7 +96,7 @@ func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
-		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep"}
+		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -25,9 +25,10 @@ type Op struct {
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
-	Ranges   []entry.Range   // Settle, Requeue, Return, Drop, Die; Purge: ids to keep; DeleteEmpty: ids that are not ready
+	Ranges   []entry.Range   // Settle, Requeue, Return, Drop, Die, EndDelays; Purge: ids to keep; DeleteEmpty: ids that are not ready
 	UpTo     entry.MessageID // Purge, Reserve, Carried
 	IfEmpty  bool            // Delete
+	Cancel   bool            // EndDelays
 	Session  entry.SessionID // AddRecipient, RemoveRecipient
 	Lifetime time.Duration   // EnqueueExpiring, Sweep
 	Messages int64           // ReportUnacked: by how much the unacked count has changed
@@ -272,6 +273,8 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Number, op.UpTo = r.Uint64(), entry.MessageID(r.AtMost(maxDelayedID))
 	case Due:
 		op.Limit = int(r.AtMost(maxDueLimit))
+	case EndDelays:
+		op.Cancel, op.Ranges = r.AtMost(1) == 1, b.readRanges()
 	case Remember:
 		op.seen, op.Number = readSeenKeys(r, op.Queue), r.Uint64()
 	case Sweep:

@@ -103,12 +103,7 @@ func (m *Machine) applyDue(q *queueState, limit int, fx *Effects) {
 		return
 	}
 	for ; limit > 0 && d.nextDue() <= m.now && d.messages.live > 0; limit-- {
-		former := d.earliest[0].id
-		r, details := d.takeFirst()
-		m.makeDue(q, r, details, fx)
-		if q.keys != nil {
-			q.keys.renumber(former, uint64(q.levelOf(baseOf(r.rank())).Last))
-		}
+		m.makeDue(q, d.earliest[0].id, fx)
 	}
 	d.forgetStamps(m.now)
 }
@@ -116,10 +111,14 @@ func (m *Machine) applyDue(q *queueState, limit int, fx *Effects) {
 // makeDue appends a delayed message to its priority level. The message keeps its reference to its
 // log entry, but gets the level's next id. With an id from the time of its publish, the message
 // would pass all waiting messages, and would lie below the high-water mark as if it was delivered.
-func (m *Machine) makeDue(q *queueState, r delayedRecord, details delayDetails, fx *Effects) {
+func (m *Machine) makeDue(q *queueState, former uint64, fx *Effects) {
+	r, details := q.delayed.take(former)
 	l := q.levelOf(baseOf(r.rank()))
 	l.Last++
 	id := uint64(l.Last)
+	if q.keys != nil {
+		q.keys.renumber(former, id)
+	}
 	q.messages.put(id, r.record)
 	q.bytes += uint64(r.size)
 	q.delayed.readySince.put(id, max(m.now, 1))

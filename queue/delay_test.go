@@ -142,6 +142,12 @@ func TestDelayedMessagesOfARelocatedQueueBecomeDueOnlyOnce(t *testing.T) {
 	carried := append(AppendRelocated(nil, FirstDelayed, 0, false), delayedOps(1, time.Second, 1)...)
 	old.apply(time.Second, AppendDepart(nil, 1, 0))
 	next.apply(time.Second, append(adopt, carried...))
+	for _, s := range []*side{old, next} {
+		fx := s.apply(time.Second, AppendEndDelays(nil, 1, true, one(FirstDelayed)))
+		if got := fx.Results[0].Ops[0]; got.Code != Relocating {
+			t.Errorf("cancelling during the relocation gave %+v, want a refusal", got)
+		}
+	}
 	next.m = restored(t, next.m)
 	next.d = NewDispatcher(next.m)
 	next.apply(time.Second, AppendDelayedArrived(AppendArrived(carried, 1), 1))

@@ -111,11 +111,10 @@ func (d *delayedMessages) store(id uint64, r delayedRecord, details delayDetails
 	d.bodyBytes += uint64(details.bodySizeOr(r.size))
 }
 
-// takeFirst removes and returns the message that is due first. REQUIRES: there is a message.
-func (d *delayedMessages) takeFirst() (first delayedRecord, details delayDetails) {
-	id := d.earliest[0].id
-	d.remove(id, id, func(r delayedRecord, of delayDetails) { first, details = r, of })
-	return first, details
+// take removes and returns a message. REQUIRES: the message exists.
+func (d *delayedMessages) take(id uint64) (taken delayedRecord, details delayDetails) {
+	d.remove(id, id, func(r delayedRecord, of delayDetails) { taken, details = r, of })
+	return taken, details
 }
 
 // remove removes the messages in an inclusive range of ids, and calls fn for each.

@@ -51,6 +51,7 @@
 //	a returned message pauses before its retry      retry_state.go: Machine.returnOne
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a message is delayed, and becomes due           delay.go, due_timers.go
+//	a delayed message is cancelled or released      delay_end.go
 //	a backup is read, and restored                  backlog.go, restored.go
 //	a message dies, or a new leader finds it dead   death.go
 //	a publish with a known key is ignored           deduplication.go: Machine.isDuplicate
@@ -161,6 +162,7 @@
 //	Carried              35 | queue(8) | number(8) | up to(v)
 //	DelayedArrived       36 | queue(8)
 //	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
+//	EndDelays            38 | queue(8) | cancel(1) | ranges
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -70,23 +70,24 @@ type OpResult struct {
 	Op   int  // index of the op in the submission
 	Kind Kind // the op's kind
 	Code Code
-	// N is the number of messages purged or deleted. If Code is NotEmpty, N is the number of messages
+	// N is the number of messages purged, deleted or released. If Code is NotEmpty, N is the number of messages
 	// in the queue. If Code is TooOld, N is the producer's highest sequence.
 	N uint64
 }
 
-// Code is the outcome of a Create, a Delete, a DeleteEmpty or a Purge, or of a publish that is
-// refused.
+// Code is the outcome of a Create, a Delete, a DeleteEmpty, a Purge or an EndDelays, or of a publish
+// that is refused.
 type Code uint8
 
 // The outcomes. A successful Create or enqueue has no OpResult.
 const (
-	OK       Code = iota
-	Exists        // Create: the queue exists, and stays as it is
-	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue; enqueue: none of its queues exists
-	NotEmpty      // Delete with IfEmpty, DeleteEmpty: the queue has messages
-	TooOld        // enqueue: the producer's sequence is too old to check for a duplicate
-	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
+	OK         Code = iota
+	Exists          // Create: the queue exists, and stays as it is
+	NoQueue         // Delete, DeleteEmpty, Purge, EndDelays: there is no such queue; enqueue: none of its queues exists
+	NotEmpty        // Delete with IfEmpty, DeleteEmpty: the queue has messages
+	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
+	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
+	Relocating      // EndDelays: the delayed messages are on their way to another group
 )
 
 // String returns the code's name.

@@ -82,6 +82,7 @@ func featureOps() [][]byte {
 		withKey(AppendDueTime(AppendRelocated(nil, FirstDelayed, 0, false), 5), "b", 8),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
+		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // delayWorld runs one queue with delayed messages beside a model that keeps them in plain lists.
@@ -68,8 +69,10 @@ func (w *delayWorld) step() {
 		w.publish()
 	case n < 70:
 		w.makeDue()
-	case n < 88:
+	case n < 84:
 		w.consume()
+	case n < 88 && len(w.delayed) > 0:
+		w.endDelays()
 	case n < 92 && len(w.delayed) > 0:
 		w.settleDelayed()
 	case n == 92:
@@ -198,6 +201,31 @@ func (w *delayWorld) settleDelayed() {
 	last := first + w.random.IntN(len(ids)-first)
 	w.apply(AppendSettle(nil, delayQueue, []entry.Range{{First: ids[first], Last: ids[last]}}))
 	w.delayed = slices.Delete(w.delayed, first, last+1)
+}
+
+// endDelays cancels or releases a range of delayed messages, as an operator does. The second op finds none.
+func (w *delayWorld) endDelays() {
+	var ids []entry.MessageID
+	w.m.BrowseDelayed(delayQueue, 0, func(m Browsed) bool {
+		ids = append(ids, m.ID)
+		return true
+	})
+	cancel, n := w.random.IntN(2) == 0, 1+w.random.IntN(len(ids))
+	first := w.random.IntN(len(ids) - n + 1)
+	op := AppendEndDelays(nil, delayQueue, cancel, []entry.Range{{First: 0, Last: FirstDelayed - 1}, {First: ids[first], Last: ids[first+n-1]}})
+	w.apply(slices.Concat(op, op))
+	var removed []Removed
+	if cancel {
+		removed = []Removed{{delayQueue, figures.Purged, uint64(n)}}
+	} else {
+		for _, m := range w.delayed[first : first+n] {
+			w.makeReady(m)
+		}
+	}
+	if results := w.fx.Results[0].Ops; results[0].N != uint64(n) || results[1].N != 0 || !slices.Equal(w.fx.Removed, removed) {
+		w.Fatalf("got the results %v and the removals %v, want %d messages, then none, and %v", results, w.fx.Removed, n, removed)
+	}
+	w.delayed = slices.Delete(w.delayed, first, first+n)
 }
 
 func (w *delayWorld) check() {

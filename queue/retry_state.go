@@ -160,9 +160,7 @@ func (m *Machine) endPauses(q *queueState, limit int, fx *Effects) (n int) {
 	first := len(fx.ranges)
 	for ; n < limit && q.nextPauseEnd() <= min(m.now, never-1); n++ {
 		id := q.retries.order[0].id
-		q.retries.ends.delete(id)
-		q.retries.dropOutdated()
-		q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
+		q.endPause(id)
 		fx.ranges = append(fx.ranges, entry.Range{First: entry.MessageID(id), Last: entry.MessageID(id)})
 	}
 	if n > 0 {
@@ -170,6 +168,13 @@ func (m *Machine) endPauses(q *queueState, limit int, fx *Effects) (n int) {
 		m.touch(q, fx)
 	}
 	return n
+}
+
+// endPause makes a paused message ready. The caller lists it in Effects.Unpaused.
+func (q *queueState) endPause(id uint64) {
+	q.retries.ends.delete(id)
+	q.retries.dropOutdated()
+	q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
 }
 
 // depart applies a Depart. The paused messages become ready for the consumer that relocates them.

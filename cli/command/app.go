@@ -102,7 +102,8 @@ Or start three brokers that mirror one another:
 func commands() []*cli.Command {
 	return slices.Concat(
 		category("Run brokers", serve.Command(), serve.ClusterCommand()),
-		category("Messages", messages.PublishCommand(), messages.ConsumeCommand(), messages.GetCommand(), messages.PurgeCommand(), manage.RetryCommand()),
+		category("Messages", messages.PublishCommand(), messages.ConsumeCommand(), messages.GetCommand(), messages.PurgeCommand(),
+			manage.RetryCommand(), manage.DelayedCommand()),
 		category("Queues and routing",
 			queueCommand(), exchangeCommand(), messages.BindCommand(), messages.UnbindCommand(), manage.BindingCommand(), manage.ShovelCommand()),
 		category("Look at a broker",

@@ -11,10 +11,11 @@ type Browsed struct {
 // precision.
 type BrowsedMessage struct {
 	ID          string `json:"id"`
-	State       string `json:"state"` // "ready" or "unacknowledged"
+	State       string `json:"state"` // "ready", "unacknowledged" or "delayed"
 	Redelivered bool   `json:"redelivered"`
 	Deliveries  uint32 `json:"delivery_count"`
-	Age         *int64 `json:"age"` // in milliseconds; null if unknown
+	Age         *int64 `json:"age"`              // in milliseconds; null if unknown
+	Due         int64  `json:"due_at,omitempty"` // of a delayed message, in ms since 1970
 	Exchange    string `json:"exchange"`
 	RoutingKey  string `json:"routing_key"`
 	Properties  any    `json:"properties"`
@@ -31,4 +32,29 @@ type Moved struct {
 	Looked       int     `json:"looked_at"`
 	Next         *string `json:"next"`  // value of "after" for the next request; null at the end
 	Until        string  `json:"until"` // the last selected id; pass it with the next request
+}
+
+// DelayedRequest selects delayed messages to cancel or release. It is a MirrorMQ extension.
+type DelayedRequest struct {
+	IDs   []string `json:"ids,omitempty"`
+	Match string   `json:"match,omitempty"`
+	All   bool     `json:"all,omitempty"`
+	After string   `json:"after,omitempty"`
+	Until string   `json:"until,omitempty"`
+}
+
+// SelectsOneWay reports whether exactly one of IDs, Match and All is set. An empty list or text must
+// never select all messages.
+func (r *DelayedRequest) SelectsOneWay() bool {
+	if len(r.IDs) > 0 {
+		return r.Match == "" && !r.All
+	}
+	return r.All == (r.Match == "")
+}
+
+// DelaysEnded is the result of cancelling or releasing one batch of delayed messages.
+type DelaysEnded struct {
+	Messages uint64  `json:"messages"`
+	Next     *string `json:"next"`  // value of "after" for the next request; null at the end
+	Until    string  `json:"until"` // pass it with the next request, so that later publishes stay
 }

@@ -115,6 +115,7 @@ type QueueTotals struct {
 	MessagesDetails Details `json:"messages_details"`
 	ReadyDetails    Details `json:"messages_ready_details"`
 	UnackedDetails  Details `json:"messages_unacknowledged_details"`
+	DelayedDetails  Details `json:"messages_delayed_details"`
 }
 
 // ObjectTotals counts objects by kind.

@@ -70,9 +70,11 @@ type Vhost struct {
 	Messages        uint64            `json:"messages"`
 	Ready           uint64            `json:"messages_ready"`
 	Unacked         uint64            `json:"messages_unacknowledged"`
+	Delayed         uint64            `json:"messages_delayed"`
 	MessagesDetails Details           `json:"messages_details"`
 	ReadyDetails    Details           `json:"messages_ready_details"`
 	UnackedDetails  Details           `json:"messages_unacknowledged_details"`
+	DelayedDetails  Details           `json:"messages_delayed_details"`
 	MessageStats    MessageStats      `json:"message_stats"`
 	Protected       bool              `json:"protected_from_deletion"`
 	ClusterState    map[string]string `json:"cluster_state"`

@@ -26,13 +26,48 @@ const (
 
 // browse lists messages of a queue without consuming them.
 func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
+	after, err := messageID(r.URL.Query().Get("after"))
+	s.serveBrowse(w, r, args, messages.Selection{After: after}, err)
+}
+
+// browseDelayed lists the messages that wait for their time or for a retry.
+func (s *Server) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
+	tag, after, err := messages.CutTag(r.URL.Query().Get("after"))
+	s.serveBrowse(w, r, args, messages.Selection{After: after, Delayed: true, Tag: tag}, err)
+}
+
+// endDelays returns the handler that cancels delayed messages, or the one that releases them.
+func (s *Server) endDelays(cancel bool) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		var body httpapi.DelayedRequest
+		if !decode(w, r, &body) {
+			return
+		}
+		if !body.SelectsOneWay() || len(body.IDs) > maxBrowsed {
+			badRequest(w, fmt.Sprintf("want exactly one of ids (up to %d), match and all", maxBrowsed))
+			return
+		}
+		if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
+			return
+		}
+		user := viewerOf(r).name
+		done, err := s.config.Source.EndDelays(r.Context(), user, httpapi.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
+		if done.Messages > 0 {
+			s.config.Logger.Info("delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
+				"messages", done.Messages, "by", user)
+		}
+		writeResult(w, err, done)
+	}
+}
+
+// serveBrowse answers with the selected messages. afterErr is the error from parsing the parameter "after".
+func (s *Server) serveBrowse(w http.ResponseWriter, r *http.Request, args []string, selected messages.Selection, afterErr error) {
 	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
 	defer cancel()
 	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r.WithContext(ctx), args, nil) {
 		return
 	}
 	query := r.URL.Query()
-	after, afterErr := messageID(query.Get("after"))
 	count, countErr := positive(query.Get("count"), defaultBrowsed)
 	payload, payloadErr := strconv.Atoi(query.Get("truncate"))
 	if query.Get("truncate") == "" {
@@ -42,13 +77,14 @@ func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 		badRequest(w, fmt.Sprintf("after: want a message id; count: want 1 to %d; truncate: want a number of bytes", maxBrowsed))
 		return
 	}
-	queue, selected := httpapi.QueueName{Vhost: args[0], Name: args[1]}, messages.Selection{After: after, Match: query.Get("match")}
+	queue := httpapi.QueueName{Vhost: args[0], Name: args[1]}
+	selected.Match = query.Get("match")
 	found, part, err := s.config.Source.Browse(ctx, viewerOf(r).name, queue, selected, count, min(payload, maxPayload))
 	shown := make([]httpapi.BrowsedMessage, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
-		shown[i], err = browsedView(&found[i])
+		shown[i], err = browsedView(&found[i], part.Tag)
 	}
-	writeResult(w, err, httpapi.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Next)})
+	writeResult(w, err, httpapi.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next)})
 }
 
 // messageID parses a message id. It returns 0 for "".
@@ -58,24 +94,26 @@ func messageID(text string) (entry.MessageID, error) {
 }
 
 // idText formats a message id. It returns nil for 0.
-func idText(id entry.MessageID) *string {
+func idText(tag string, id entry.MessageID) *string {
 	if id == 0 {
 		return nil
 	}
-	return httpapi.OrNull(strconv.FormatUint(uint64(id), 10))
+	return httpapi.OrNull(messages.IDText(tag, id))
 }
 
-func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
+func browsedView(m *messages.Message, tag string) (httpapi.BrowsedMessage, error) {
 	var p amqp.Properties
 	if err := p.Parse(m.Properties); err != nil {
 		return httpapi.BrowsedMessage{}, fmt.Errorf("message %d: %w", m.ID, err)
 	}
 	v := httpapi.BrowsedMessage{
-		ID: strconv.FormatUint(uint64(m.ID), 10), State: "ready", Redelivered: m.Redelivered, Deliveries: m.Deliveries,
+		ID: messages.IDText(tag, m.ID), State: "ready", Redelivered: m.Redelivered, Deliveries: m.Deliveries,
 		Exchange: printable(string(m.Exchange)), RoutingKey: printable(string(m.RoutingKey)), Size: m.Size, Properties: propertiesView(&p),
 	}
 	if m.Unacked {
 		v.State = "unacknowledged"
+	} else if m.Due > 0 {
+		v.State, v.Due = "delayed", m.Due/int64(time.Millisecond)
 	}
 	if m.EnqueuedAt > 0 {
 		age := max(time.Since(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()

@@ -65,6 +65,6 @@ func (s *Server) serveMove(w http.ResponseWriter, r *http.Request, args []string
 		s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", move.User)
 	}
 	writeJSON(w, httpapi.Moved{
-		Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked, Next: idText(done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
+		Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked, Next: idText("", done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
 	})
 }

@@ -19,7 +19,9 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 	source, viewer := s.config.Source, viewerOf(r)
 	node, totals := source.Node(), s.totals()
 	churn, whole := s.rates.total(), s.rates.whole(windowsOf(r))
-	queues := httpapi.QueueTotals{MessagesDetails: whole.messages(), ReadyDetails: whole.ready(), UnackedDetails: whole.unacked()}
+	queues := httpapi.QueueTotals{
+		MessagesDetails: whole.messages(), ReadyDetails: whole.ready(), UnackedDetails: whole.unacked(), DelayedDetails: whole.delayed(),
+	}
 	if !viewer.has(monitoring) {
 		queues = s.narrow(&totals, viewer)
 	}
@@ -118,6 +120,7 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.Q
 			rates.MessagesDetails.Rate += v.MessagesDetails.Rate
 			rates.ReadyDetails.Rate += v.ReadyDetails.Rate
 			rates.UnackedDetails.Rate += v.UnackedDetails.Rate
+			rates.DelayedDetails.Rate += v.DelayedDetails.Rate
 		}
 	}
 	totals.Exchanges = len(s.sortedExchanges(func(e *httpapi.Exchange) bool { return mayAccess(e.Vhost) }))

@@ -54,7 +54,7 @@ func (s *Server) vhostViewer() func(*topology.Vhost) httpapi.Vhost {
 		return httpapi.Vhost{
 			Name: v.Name, Description: v.Description, Tags: tags, QueueType: v.QueueType(s.config.DefaultQueueType),
 			Metadata: httpapi.VhostMetadata{Description: v.Description, Tags: tags},
-			Messages: sum.messages(), Ready: sum.ready, Unacked: sum.unacked,
+			Messages: sum.messages(), Ready: sum.ready, Unacked: sum.unacked, Delayed: sum.delayed, DelayedDetails: recently.delayed(),
 			MessagesDetails: recently.messages(), ReadyDetails: recently.ready(), UnackedDetails: recently.unacked(),
 			MessageStats: *recently.stats(&sum.Counters), Protected: protected[v.Name],
 			ClusterState: state,

@@ -132,6 +132,10 @@ func (f *fakeSource) Browse(context.Context, string, httpapi.QueueName, messages
 	return nil, messages.Part{}, f.changeError
 }
 
+func (f *fakeSource) EndDelays(context.Context, string, httpapi.QueueName, bool, *httpapi.DelayedRequest) (httpapi.DelaysEnded, error) {
+	return httpapi.DelaysEnded{}, f.changeError
+}
+
 func (f *fakeSource) StartMove(_ context.Context, name string, m messages.Move) (httpapi.Move, error) {
 	return httpapi.Move{Name: name}, f.change(fmt.Sprintf("start move %+v", m))
 }

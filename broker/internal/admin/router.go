@@ -56,6 +56,9 @@ func (s *Server) messageRoutes(withLimits bool) []route {
 		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
 		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.retryMessages)},
 		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages)},
+		{"queues/*/*/delayed", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browseDelayed)},
+		{"queues/*/*/delayed/cancel", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(true))},
+		{"queues/*/*/delayed/release", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(false))},
 		{"moves", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
 		{"moves/*", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
 		{"moves/*/*", managing, map[string]handler{

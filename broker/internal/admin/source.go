@@ -215,6 +215,8 @@ type Messages interface {
 	// Browse returns up to count messages without delivering them. The argument payload is the most
 	// bytes to return of each body. The user is "" for the local operator.
 	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
+	// EndDelays cancels or releases one batch of the selected delayed messages.
+	EndDelays(ctx context.Context, user string, queue httpapi.QueueName, cancel bool, r *httpapi.DelayedRequest) (httpapi.DelaysEnded, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, messages.Move) (messages.Moved, error)
 	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the

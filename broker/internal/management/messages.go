@@ -42,6 +42,17 @@ func (s *Source) Browse(ctx context.Context, user string, queue httpapi.QueueNam
 	return list, part, messagesError(err)
 }
 
+// EndDelays implements admin.Messages.
+func (s *Source) EndDelays(ctx context.Context, user string, queue httpapi.QueueName, cancel bool, r *httpapi.DelayedRequest) (
+	done httpapi.DelaysEnded, err error,
+) {
+	q, err := s.readable(user, queue.Vhost, queue.Name)
+	if err == nil {
+		done, err = s.Messages.EndDelays(ctx, q, cancel, r)
+	}
+	return done, messagesError(err)
+}
+
 // MoveMessages implements admin.Messages.
 func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messages.Moved, err error) {
 	if err := s.checkMove(m); err != nil {

@@ -1,5 +1,6 @@
 // Package messages lets operators browse single messages without changing them, and move them to
-// other queues. It also copies an exchange's recent history to a new binding: see Store.Replay.
+// other queues. It cancels and releases delayed messages: see Store.EndDelays. It also copies an
+// exchange's recent history to a new binding: see Store.Replay.
 //
 // Browsing and moving run on the leader of the queue's group. Each request covers one part of the queue.
 // The caller continues where the last answer ended, on whichever broker is the leader by then. Brokers
@@ -85,18 +86,25 @@ type Message struct {
 type Selection struct {
 	After entry.MessageID // only messages after this id
 	Match string          // only messages that contain this text, ignoring case; "" for all
+	// Delayed selects the delayed and paused messages instead of the others. Tag is the tag of After: see CutTag.
+	Delayed bool
+	Tag     string
 }
 
 // Part reports the progress of one request.
 type Part struct {
 	Looked int             // how many messages were examined
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
+	Tag    string          // the tag of the ids, if the messages are delayed
 }
 
 // Browse returns up to limit messages of a queue. Each body is cut to the given number of bytes.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive
+	}
+	if err := checkTag(q, wanted.Tag); err != nil {
+		return nil, part, err
 	}
 	size := 0
 	part, err = s.each(ctx, q, wanted, false, func(m *queue.Browsed, content *entry.Content) bool {
@@ -124,7 +132,13 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 	reader, matcher, until := s.Bodies.Reader(ctx, &slot), newMatcher(wanted.Match), time.Now().Add(partTime)
 	defer reader.Release()
 	for part.Next = wanted.After; ; {
-		page, err := g.Browse(ctx, q.ID, part.Next, pageSize, byID)
+		var page []queue.Browsed
+		if wanted.Delayed {
+			part.Tag = tagOf(q)
+			page, _, err = g.BrowseDelayed(ctx, q.ID, part.Next, pageSize)
+		} else {
+			page, err = g.Browse(ctx, q.ID, part.Next, pageSize, byID)
+		}
 		if err != nil {
 			return part, err
 		}

@@ -1,10 +1,14 @@
 package queuegroup
 
 import (
+	"cmp"
+	"context"
+	"math"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // dueBehind is the lateness from which a group makes messages ready as fast as it can commit entries.
@@ -15,7 +19,7 @@ const prepareAfter = time.Second
 
 // dueState is the leader's state for making delayed messages ready.
 type dueState struct {
-	proposed bool     // ops from queue.Dispatcher.AppendDue are not applied yet
+	proposed bool     // ops that make delayed messages ready are not applied yet
 	waiting  []func() // see afterDue
 }
 
@@ -78,7 +82,7 @@ func (g *Group) dueApplied() {
 	waiting := g.due.waiting
 	g.due.proposed, g.due.waiting = false, nil
 	for _, f := range waiting {
-		f()
+		g.afterDue(f) // An earlier function may have proposed such ops again.
 	}
 }
 
@@ -90,4 +94,46 @@ func (g *Group) afterDue(f func()) {
 		return
 	}
 	f()
+}
+
+// BrowseDelayed is like Browse, for delayed and paused messages. Their due times are on the wall clock.
+// BrowseDelayed also returns the bound from queue.Machine.LastDelayed.
+func (g *Group) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
+	list []queue.Browsed, last entry.MessageID, err error,
+) {
+	err = g.leading(ctx, false, func() {
+		ahead := g.time() - g.clock.wall().UnixNano()
+		last = g.state.LastDelayed(q)
+		g.state.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
+			m.Due = min(m.Due, math.MaxInt64+min(ahead, 0)) - ahead // The latest due time must not overflow.
+			list = append(list, m)
+			return len(list) < limit
+		})
+	})
+	return list, last, err
+}
+
+// EndDelays proposes the op of queue.AppendEndDelays, and returns its result. After an error, the op may
+// still be applied. Safe from any goroutine.
+func (g *Group) EndDelays(ctx context.Context, q entry.QueueID, cancel bool, ids []entry.Range) (queue.OpResult, error) {
+	done := make(chan raftgroup.Outcome, 1)
+	propose := func() {
+		g.due.proposed = true
+		g.loop.SubmitInternal(&raftgroup.Submission{
+			Ops: queue.AppendEndDelays(raftgroup.TakeOps(), q, cancel, ids), OnApplied: []func(){g.dueApplied},
+			Done: func(o raftgroup.Outcome) { done <- o.Clone() },
+		})
+	}
+	if !g.loop.Call(func() { g.afterDue(propose) }) {
+		return queue.OpResult{}, raftgroup.ErrStopping
+	}
+	select {
+	case o := <-done:
+		if o.Err != nil || len(o.Ops) == 0 {
+			return queue.OpResult{}, cmp.Or(o.Err, raftgroup.ErrNotLeader)
+		}
+		return o.Ops[0], nil
+	case <-ctx.Done():
+		return queue.OpResult{}, context.Cause(ctx)
+	}
 }

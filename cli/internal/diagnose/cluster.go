@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/address"
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -48,6 +49,18 @@ func OfCluster(c *cli.Context) *Cause {
 			return found, true
 		}
 		return cause, true
+	})
+}
+
+// OfEmptyQueue returns the delayed messages as the cause why a queue has no ready one. It returns nil if
+// there are none, or if the HTTP API doesn't tell. REQUIRES: the command has asked for its brokers.
+func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
+	return ask(c.Context, address.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
+		var q httpapi.Queue
+		if a.Get(ctx, "queues/"+url.PathEscape(vhost)+"/"+url.PathEscape(queue), &q) != nil || q.Delayed == 0 {
+			return nil, true
+		}
+		return &Cause{Text: ui.Plural(q.Delayed, "delayed message"), Hint: "see mirrormq delayed list"}, true
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
@@ -68,6 +69,9 @@ func get(c *cli.Context) error {
 			return exit.Silently(exit.Empty)
 		}
 		if n == 0 {
+			if cause := diagnose.OfEmptyQueue(c, s.vhost, queue); cause != nil {
+				return exit.Errorf(exit.Empty, cause.Hint, "queue %q holds no message that is ready, only %s", queue, cause.Text)
+			}
 			return exit.Errorf(exit.Empty, "", "queue %q holds no message", queue)
 		}
 		if err := p.flush(); err != nil {

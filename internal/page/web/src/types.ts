@@ -211,7 +211,8 @@ export interface Binding {
 
 export interface Message {
   id: string;
-  state: "ready" | "unacknowledged";
+  state: "ready" | "unacknowledged" | "delayed";
+  due_at?: number;
   redelivered: boolean;
   delivery_count: number;
   age: number | null;

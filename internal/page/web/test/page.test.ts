@@ -54,7 +54,7 @@ test("a session replaces the password after sign-in", options, async () => {
   assert.equal((await context.cookies()).length, 0);
 });
 
-test("delayed messages are shown, counted by a purge, and need no attention", options, async () => {
+test("delayed messages are shown, cancelled, counted by a purge, and need no attention", options, async () => {
   const page = await start("#/queues?name=postponed");
   await page.getByRole("button", { name: "New queue" }).click();
   await page.getByLabel("Name", { exact: true }).fill("postponed");
@@ -76,6 +76,14 @@ test("delayed messages are shown, counted by a purge, and need no attention", op
   await row.getByRole("link").click();
   await page.getByText("1 delayed message; the next is due in 30 d.").waitFor();
   await page.getByText("x-delayed-retry-min").waitFor();
+  await api("POST", "exchanges/%2F/amq.default/publish", message);
+  await page.getByRole("button", { name: "Look at delayed messages" }).click();
+  await page.getByLabel("Select message 2").check();
+  await page.getByRole("button", { name: "Cancel…" }).click();
+  await page.getByText("1 selected message will be deleted permanently.").waitFor();
+  await page.getByRole("button", { name: "Delete them" }).click();
+  await page.getByText("Cancelled 1 message.").waitFor();
+  await closed(page);
   await page.getByRole("button", { name: "Purge" }).click();
   await page.getByText("0 ready messages and 1 delayed message will be deleted").waitFor();
   await page.getByRole("button", { name: "Remove 1 message" }).click();

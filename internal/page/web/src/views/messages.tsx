@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
-import { Failed, useAction } from "../form";
+import { Dialog, Failed, Form, useAction } from "../form";
 import { age, count, exchangeName, moment, plural, size, until } from "../format";
 import { indent } from "../json";
 import type { Browsed, Message, Queue, Table } from "../types";
@@ -14,17 +14,20 @@ interface MessagesProps {
   eager: boolean;
   /** retry opens the dialog for a retry at once. */
   retry: boolean;
+  /** delayed shows the messages that wait for their time or for a retry, instead of the others. */
+  delayed?: boolean;
 }
 
 /** Messages shows a queue's messages without consuming them. If eager, it loads them at once and opens the first. */
-export function Messages({ queue, moved, eager, retry }: MessagesProps) {
+export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps) {
   const { rights } = useApp();
   const [match, setMatch] = useState("");
   const [found, set] = useState<{ messages: Message[]; looked: number; next: string | null; match: string }>();
   const [selected, select] = useState<Set<string>>(new Set());
   const [moving, move] = useState(retry && rights.may("write", queue.vhost, "amq.default"));
+  const [ending, end] = useState<Ending>();
   const { busy, failure, run } = useAction();
-  const path = at`queues/${queue.vhost}/${queue.name}/messages`;
+  const path = at`queues/${queue.vhost}/${queue.name}/${delayed ? "delayed" : "messages"}`;
 
   const load = (anew: boolean) =>
     run(async () => {
@@ -49,9 +52,10 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
     if (arrived) form.current?.closest("section")?.scrollIntoView({ block: "nearest" });
   }, [arrived]);
 
+  if (delayed && !found && !ending && !queue.messages_delayed) return null;
   return (
     <Section
-      title="Messages"
+      title={delayed ? "Delayed messages" : "Messages"}
       actions={
         <form
           ref={form}
@@ -64,14 +68,20 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
           <input
             type="search"
             placeholder="Search messages"
-            aria-label="Text in messages"
+            aria-label={delayed ? "Text in delayed messages" : "Text in messages"}
             value={match}
             onInput={(e) => setMatch(e.currentTarget.value)}
           />
           <button type="submit" disabled={busy}>
-            {found ? "Look again" : "Look at messages"}
+            {found ? "Look again" : delayed ? "Look at delayed messages" : "Look at messages"}
           </button>
-          {rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
+          {delayed &&
+            (["Release", "Cancel"] as const).map((verb) => (
+              <button key={verb} type="button" onClick={() => end(verb)}>
+                {verb}…
+              </button>
+            ))}
+          {!delayed && rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
             <button type="button" onClick={() => move(true)}>
               Retry or move…
             </button>
@@ -80,12 +90,12 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
       }
     >
       <Failed why={failure} />
-      {queue.next_delayed_at && (
+      {delayed && queue.next_delayed_at && (
         <p class="muted">
           {plural(queue.messages_delayed, "delayed message")}; the next is due {until(queue.next_delayed_at)}.
         </p>
       )}
-      {!found && !failure && (
+      {!delayed && !found && !failure && (
         <Empty
           title={queue.messages > 0 ? `${plural(queue.messages, "message")} in this queue.` : "This queue is empty."}
         >
@@ -106,7 +116,7 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
                   const query = new URLSearchParams({
                     count: "1",
                     truncate: String(2 ** 21),
-                    after: String(BigInt(m.id) - 1n),
+                    after: m.id.replace(/\d+$/, (n) => String(BigInt(n) - 1n)),
                   });
                   const [all] = (await call<Browsed>("GET", `${path}?${query}`)).messages;
                   if (all?.id !== m.id) throw new Error("The message is not in the queue any more.");
@@ -126,9 +136,11 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
               title={
                 found.match
                   ? `None of ${plural(found.looked, "message")} has “${found.match}”.`
-                  : queue.messages_delayed > 0
-                    ? "No message is due yet."
-                    : "This queue is empty."
+                  : delayed
+                    ? "No message is delayed."
+                    : queue.messages_delayed > 0
+                      ? "No message is due yet."
+                      : "This queue is empty."
               }
             />
           )}
@@ -144,6 +156,18 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
             )}
           </div>
         </>
+      )}
+      {ending && (
+        <EndDelays
+          verb={ending}
+          path={path}
+          ids={[...selected]}
+          match={match}
+          close={() => {
+            end(undefined);
+            if (found) load(true);
+          }}
+        />
       )}
       {moving && (
         <MoveDialog
@@ -161,6 +185,40 @@ export function Messages({ queue, moved, eager, retry }: MessagesProps) {
         />
       )}
     </Section>
+  );
+}
+
+type Ending = "Release" | "Cancel";
+
+/** EndDelays releases or cancels the selected delayed messages, or else all that have the text. */
+function EndDelays(props: { verb: Ending; path: string; ids: string[]; match: string; close: () => void }) {
+  const { verb, path, ids, match, close } = props;
+  const { tell } = useApp();
+  const cancel = verb === "Cancel";
+  const all = match ? `All delayed messages with “${match}”` : "All delayed messages of this queue";
+  const action = async () => {
+    const selection = ids.length > 0 ? { ids } : match ? { match } : { all: true };
+    let total = 0;
+    for (let from: object | undefined = {}; from; ) {
+      const part: { messages: number; next: string | null; until: string } = await call(
+        "POST",
+        `${path}/${verb.toLowerCase()}`,
+        { ...selection, ...from },
+      );
+      total += part.messages;
+      from = part.next ? { after: part.next, until: part.until } : undefined;
+    }
+    tell(`${cancel ? "Cancelled" : "Released"} ${plural(total, "message")}.`);
+  };
+  return (
+    <Dialog title={`${verb} delayed messages?`} close={close}>
+      <Form submit={cancel ? "Delete them" : "Release them"} danger={cancel} action={action} close={close}>
+        <p>
+          {ids.length > 0 ? plural(ids.length, "selected message") : all}{" "}
+          {cancel ? "will be deleted permanently." : "will become ready now."}
+        </p>
+      </Form>
+    </Dialog>
   );
 }
 
@@ -190,7 +248,7 @@ function Row({
           type="checkbox"
           aria-label={`Select message ${place}`}
           checked={selected}
-          disabled={m.state !== "ready"}
+          disabled={m.state === "unacknowledged"}
           onChange={(e) => select(e.currentTarget.checked)}
         />
         <button type="button" class="message" aria-expanded={open} onClick={() => set(!open)}>
@@ -201,7 +259,8 @@ function Row({
             {m.age !== null && ` · ${age(m.age)} old`}
           </span>
           {death && <Badge>{death}</Badge>}
-          {m.state !== "ready" && <Badge>with a consumer</Badge>}
+          {m.state === "unacknowledged" && <Badge>with a consumer</Badge>}
+          {m.due_at && <Badge>due {until(m.due_at)}</Badge>}
           {m.redelivered && <Badge tone="warn">redelivered</Badge>}
         </button>
       </div>
@@ -212,6 +271,7 @@ function Row({
             items={[
               ["Exchange", exchangeName(m.exchange)],
               ["Routing key", m.routing_key],
+              ["Due", !!m.due_at && moment(m.due_at)],
               ["Requeued", m.delivery_count > 0 && plural(m.delivery_count, "time")],
               ["Properties", <Arguments key="p" table={properties} />],
               ["Headers", <Arguments key="h" table={others} />],

@@ -97,7 +97,10 @@ export function Queue({ route: { path, query } }: { route: Route }) {
             </div>
             <Moves poll={moves} />
             {may("read") ? (
-              <Messages queue={q} moved={moves.again} eager={query.has("look")} retry={query.has("retry")} />
+              <>
+                <Messages queue={q} moved={moves.again} eager={query.has("look")} retry={query.has("retry")} />
+                <Messages queue={q} moved={moves.again} eager={false} retry={false} delayed />
+              </>
             ) : (
               <Section title="Messages">
                 <Empty title="You may not read from this queue." />

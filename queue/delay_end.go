@@ -1,0 +1,83 @@
+package queue
+
+import (
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/varint"
+)
+
+// This file lets operators list, cancel and release the messages that Info.Delayed counts.
+
+// BrowseDelayed calls fn for a queue's paused messages and then for its delayed messages, until fn
+// returns false. It goes in id order, and starts at the given id.
+func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {
+	more := true
+	if q := m.find(id); q != nil && q.retries != nil {
+		q.retries.ends.each(uint64(from), func(id uint64, end int64) bool {
+			r, _ := q.messages.get(id)
+			more = fn(Browsed{Message: r.message(id), Redelivered: true, EnqueuedAt: m.readySince(q, r.message(id)), Due: end})
+			return more
+		})
+	}
+	if more {
+		m.EachDelayed(id, from, func(one DelayedMessage) bool {
+			return fn(Browsed{Message: one.Message, EnqueuedAt: m.EnqueuedAt(one.Message), Due: one.Due})
+		})
+	}
+}
+
+// LastDelayed returns a bound for the ids that BrowseDelayed reports now. Later publishes get higher ids.
+func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {
+	if q := m.find(id); q != nil && q.delayed != nil {
+		return entry.MessageID(q.delayed.last)
+	}
+	return FirstDelayed - 1
+}
+
+// AppendEndDelays appends an op that removes the delayed and paused messages in the ranges if cancel is
+// set, and otherwise makes them ready in id order. The op ignores all other messages, and its result
+// has the number of the changed ones. Brokers understand the op from format level 4 on.
+func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Range) []byte {
+	return appendRanges(varint.AppendFlags(appendOp(dst, EndDelays, q), cancel), ranges)
+}
+
+func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
+	if !q.mayBecomeDue() { // A message may be in both groups now.
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
+		return
+	}
+	var n uint64
+	for _, r := range op.Ranges {
+		var ids []entry.MessageID
+		m.BrowseDelayed(q.id, r.First, func(one Browsed) bool {
+			if one.ID <= r.Last {
+				ids = append(ids, one.ID)
+			}
+			return one.ID < r.Last
+		})
+		for _, id := range ids {
+			m.endDelay(q, id, op.Cancel, fx)
+		}
+		n += uint64(len(ids))
+	}
+	if op.Cancel {
+		fx.noteRemoved(q.id, figures.Purged, n)
+	}
+	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, N: n})
+	fx.DueChanged = append(fx.DueChanged, q.id)
+	m.touch(q, fx)
+}
+
+// endDelay cancels or releases one delayed or paused message.
+func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *Effects) {
+	switch {
+	case cancel:
+		m.remove(q, uint64(id), uint64(id), fx)
+		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
+	case id >= FirstDelayed:
+		m.makeDue(q, uint64(id), fx)
+	default:
+		q.endPause(uint64(id))
+		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{First: id, Last: id}})})
+	}
+}
