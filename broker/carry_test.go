@@ -73,10 +73,37 @@ func TestRelocationAndBackupTakeWaitingMessagesAlong(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	b := c.Brokers["b1"]
-	c.Eventually("the format level to rise", func() bool { return b.Metadata().FormatLevel() >= topology.FeatureLevel })
+	c.Eventually("the format level to rise", func() bool { return b.Metadata().FormatLevel() >= topology.DelayControlLevel })
 	t.Run("all features together", func(t *testing.T) { carryAllFeatures(t, c) })
 	t.Run("a queue with x-expires", func(t *testing.T) { expireAfterDelay(t, b) })
+	t.Run("one delivery time", func(t *testing.T) { carryOneDeliveryTime(t, c) })
 	t.Run("many messages", func(t *testing.T) { carryMany(t, c) })
+}
+
+// Messages become ready in the order of their due times, which the backup shows.
+func carryOneDeliveryTime(t *testing.T, c *testCluster) {
+	b, n := c.Brokers["b1"], 0
+	ch, headers := bt.NewClient(t, b), amqp091.Table{"x-opt-delivery-time": time.Now().Add(time.Hour).UnixMilli()}
+	publish := func() {
+		for end := n + 5; n < end; n++ {
+			ch.PublishAll("", "dated", amqp091.Publishing{Body: fmt.Append(nil, n), Headers: headers})
+		}
+		delayed := delayedIn(t, bt.BackupOf(t, b, ""))
+		for i := 1; i < n; i++ {
+			if before, is := delayed[fmt.Sprint(i-1)].Due, delayed[fmt.Sprint(i)].Due; before == 0 || is < before {
+				t.Fatalf(bt.BrokenPromise+"message %d is due at %d, want no earlier than the one before it at %d", i, is, before)
+			}
+		}
+	}
+	ch.Declare("dated", nil)
+	publish()
+	c.moveQueue("b1", "dated", 3-bt.GroupOf(t, b, "dated"))
+	publish()
+	saved := bt.BackupOf(t, b, "")
+	bt.ValueOf[int](t)(ch.QueueDelete("dated", false, false, false))
+	bt.RestoreTo(t, b, "", saved, 200)
+	publish()
+	bt.ValueOf[int](t)(ch.QueueDelete("dated", false, false, false))
 }
 
 func carryAllFeatures(t *testing.T, c *testCluster) {

@@ -89,6 +89,8 @@ const (
 	Sweep Kind = 37
 	// EndDelays cancels or releases delayed and paused messages for an operator. See delay_end.go.
 	EndDelays Kind = 38
+	// Dated is a Delayed that keeps the order of a stamp across relocations and restores. See Delay.Dated.
+	Dated Kind = 39
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -96,7 +98,7 @@ func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
 		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
 		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart",
-		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays"}
+		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -165,7 +165,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
 	op.Death.Sequence = 0
 	switch op.Kind {
-	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Prioritized:
+	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
 	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, Retried:
 		op.readOrigin(r)
@@ -224,15 +224,19 @@ func readSequence(r *varint.Reader) uint64 {
 	return n
 }
 
-// readEnqueue reads an enqueue, and the ops Deduplicated, Delayed and Prioritized that may precede it.
+// readEnqueue reads an enqueue, and the ops Deduplicated, Delayed, Dated and Prioritized that may precede it.
 func (o *Op) readEnqueue(r *varint.Reader) {
 	if o.exchanges = nil; o.Kind == Deduplicated {
 		o.readDeduplicated(r)
 	}
 	o.Delay.For = 0
-	if o.Kind == Delayed {
+	if o.Kind == Delayed || o.Kind == Dated {
 		o.Delay = Delay{For: time.Duration(r.AtMost(maxTTLMillis)) * time.Millisecond, Stamp: r.Uvarint()}
-		o.Delay.decodeDueTime()
+		if o.Delay.Dated = o.Kind == Dated; o.Delay.Dated {
+			o.Delay.At = int64(r.AtMost(uint64(lastMillisecond)))
+		} else {
+			o.Delay.decodeDueTime()
+		}
 		o.Kind = Kind(r.Byte())
 	}
 	if o.HasPriority = o.Kind == Prioritized; o.HasPriority {

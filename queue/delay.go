@@ -34,8 +34,10 @@ type Delay struct {
 	// Messages need different times to reach the log, so one due time yields slightly different
 	// delays. Messages with the same stamp become ready in their order nevertheless.
 	Stamp uint64
-	// At is set only in a decoded op of AppendDueTime. It holds the due time, which overrides For.
+	// At is 0, or the due time in milliseconds on the group's clock, which overrides For.
 	At int64
+	// Dated keeps the order of a stamp across relocations and restores. It needs format level 4.
+	Dated bool
 }
 
 // AppendDelay appends the delay of the message that the caller enqueues next, unless d.For is 0 or
@@ -46,8 +48,12 @@ func AppendDelay(dst []byte, d Delay) []byte {
 	if d.For <= 0 {
 		return dst
 	}
-	dst = binary.AppendUvarint(append(dst, byte(Delayed)), milliseconds(min(d.For, MaxDelay)+time.Millisecond-1))
-	return binary.AppendUvarint(dst, d.Stamp)
+	delay := milliseconds(min(d.For, MaxDelay) + time.Millisecond - 1)
+	if d.Dated && d.Stamp > 0 {
+		dst = binary.AppendUvarint(binary.AppendUvarint(append(dst, byte(Dated)), delay), d.Stamp)
+		return binary.AppendUvarint(dst, uint64(d.At))
+	}
+	return binary.AppendUvarint(binary.AppendUvarint(append(dst, byte(Delayed)), delay), d.Stamp)
 }
 
 // AppendDue appends an op that makes a queue's delayed messages ready if they are due at the time
@@ -63,14 +69,7 @@ func (m *Machine) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	}
 	d := q.delayed
 	before := d.nextDue()
-	due := min((max(m.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
-	if op.Delay.At > 0 {
-		due = op.Delay.At
-	} else if stamp := op.Delay.Stamp; stamp > 0 {
-		earlier, _ := d.stamps.get(stamp)
-		due = max(due, earlier)
-		d.stamps.put(stamp, due)
-	}
+	due := m.dueOf(q, op)
 	rank := q.rankOf(uint64(q.levelForOp(op).Last))
 	details := delayDetails{orderKey: m.enqueuedOrderKey(q, op)}
 	if op.Kind == EnqueueExpiring {
@@ -88,6 +87,34 @@ func (m *Machine) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	if d.nextDue() != before {
 		fx.DueChanged = append(fx.DueChanged, q.id)
 	}
+}
+
+// dueOf returns the due time of a new delayed message in milliseconds, and notes it under its stamp.
+func (m *Machine) dueOf(q *queueState, op *Op) int64 {
+	due := min((max(m.now, 1)-1)/millisecond+1+op.Delay.For.Milliseconds(), lastMillisecond) // The time of the batch is rounded up.
+	if op.Delay.At > 0 {
+		due = op.Delay.At
+	}
+	if op.Delay.Stamp == 0 {
+		return due
+	}
+	stamps := &q.delayed.stamps
+	earlier, known := stamps.get(op.Delay.Stamp)
+	if !op.Delay.Dated || !q.awaitsDelayed() {
+		stamps.put(op.Delay.Stamp, max(due, earlier))
+		return max(due, earlier)
+	}
+	// New publishes can arrive before older messages of the former group. So the first message fixes the
+	// stamp's time, and the relocated messages are due one millisecond before the new ones.
+	var lead int64
+	if op.Former > 0 {
+		lead = 1
+	}
+	if !known {
+		earlier = min(due+lead, lastMillisecond)
+		stamps.put(op.Delay.Stamp, earlier)
+	}
+	return max(earlier-lead, 1)
 }
 
 // applyDue applies the op Due. A queue that has departed keeps its messages delayed, because its

@@ -26,6 +26,15 @@ func AppendDueTime(dst []byte, due int64) []byte {
 	return binary.AppendUvarint(append(dst, byte(Delayed), 0), uint64(min(max(due, 1), lastMillisecond)))
 }
 
+// AppendStampedDueTime is like AppendDueTime, for a message that was published with the given
+// Delay.Stamp. A stamp other than 0 needs format level 4.
+func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
+	if stamp == 0 {
+		return AppendDueTime(dst, due)
+	}
+	return AppendDelay(dst, Delay{For: time.Millisecond, Stamp: stamp, At: min(max(due, 1), lastMillisecond), Dated: true})
+}
+
 // decodeDueTime completes a Delay that was read from the op of AppendDueTime.
 func (d *Delay) decodeDueTime() {
 	if d.For == 0 && d.Stamp > 0 {

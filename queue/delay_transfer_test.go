@@ -3,6 +3,7 @@ package queue
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -113,6 +114,45 @@ func TestRelocationKeepsDelayedMessagesInTheOrderOfTheirTimes(t *testing.T) {
 		}
 		if len(p.due) > 0 {
 			t.Fatalf("BROKEN PROMISE: seed %d: the messages %v never became ready", seed, p.due)
+		}
+	}
+}
+
+// The carried due times are a little too late, and each publish takes another time to reach the log.
+func TestOneDeliveryTimeKeepsItsOrderAcrossRelocationAndRestore(t *testing.T) {
+	const stamp = 60_000
+	published := func(name uint32, late time.Duration) []byte {
+		return appendNamed(AppendDelay(nil, Delay{For: stamp*time.Millisecond - time.Second + late, Stamp: stamp, Dated: true}), name)
+	}
+	carried := func(name uint32) []byte {
+		return appendNamed(AppendStampedDueTime(AppendRelocated(nil, FirstDelayed+entry.MessageID(name), 0, false), stamp+20+int64(name), stamp), name)
+	}
+	create, old := AppendCreate(nil, relocatedQueue, Settings{}), newSide()
+	old.apply(time.Second, slices.Concat(create, published(1, 0)))
+	adopt, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
+	arrived, ms := AppendDelayedArrived(AppendArrived(nil, relocatedQueue), relocatedQueue), time.Millisecond
+	restored := appendNamed(AppendStampedDueTime(AppendRestored(nil, new(Backlogged)), stamp+20, stamp), 1)
+	for name, steps := range map[string][][]byte{
+		"after a relocation":  {adopt, carried(1), carried(2), arrived, published(3, ms), published(4, ms)},
+		"during a relocation": {adopt, carried(1), published(3, ms), carried(2), arrived, published(4, ms)},
+		"before the first":    {adopt, published(3, ms), published(4, 9*ms), carried(1), carried(2), arrived},
+		"after a restore":     {create, restored, published(2, ms), published(3, 30*ms), published(4, ms)},
+	} {
+		s := newSide()
+		for _, ops := range steps {
+			s.apply(time.Second, ops)
+			s.restartFromCheckpoint()
+		}
+		s.makeDue((stamp - 1) * ms)
+		s.expectCounts(t, relocatedQueue, 0, 4)
+		s.makeDue((stamp + 30) * ms)
+		var names []uint32
+		s.m.Each(relocatedQueue, 0, func(m Message) bool {
+			names = append(names, m.Ref.Size)
+			return true
+		})
+		if !slices.Equal(names, []uint32{1, 2, 3, 4}) {
+			t.Errorf("BROKEN PROMISE: %s: got the messages %v, want 1 to 4", name, names)
 		}
 	}
 }

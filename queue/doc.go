@@ -163,6 +163,7 @@
 //	DelayedArrived       36 | queue(8)
 //	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
 //	EndDelays            38 | queue(8) | cancel(1) | ranges
+//	Dated                39 | delay in ms(v) | stamp(v) | due in ms, or 0(v) | as after an op 29
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name

@@ -80,6 +80,8 @@ func featureOps() [][]byte {
 		adopt,
 		withKey(AppendRelocated(paused(), 1, 1, true), "a", 8),
 		withKey(AppendDueTime(AppendRelocated(nil, FirstDelayed, 0, false), 5), "b", 8),
+		withKey(AppendStampedDueTime(AppendRelocated(nil, FirstDelayed+1, 0, false), 5, 7), "c", 8),
+		withKey(AppendDelay(nil, Delay{For: time.Second, Stamp: 7, Dated: true}), "g", 7, 8),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
 		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),

@@ -101,7 +101,7 @@ func (w *delayWorld) publish() {
 			m.due = (w.now + delay.For + time.Millisecond - 1).Truncate(time.Millisecond)
 		}
 		if delay.For > 0 && w.random.IntN(3) == 0 {
-			delay.Stamp = uint64(m.due / (10 * time.Millisecond))
+			delay.Stamp, delay.Dated = uint64(m.due/(10*time.Millisecond)), w.random.IntN(2) == 0
 			m.due = max(m.due, w.stamps[delay.Stamp])
 			w.stamps[delay.Stamp] = m.due
 		}

@@ -51,14 +51,15 @@ import (
 //	    gateway.BacklogPart in MsgCopy
 //	    the op queue.Sweep
 //	    Policy.Revised (policy_revision.go)
-//	    the op queue.EndDelays
+//	    the ops queue.EndDelays and queue.Dated
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
 // deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
 const FeatureLevel = 3
 
-// DelayControlLevel is the format level from which delayed messages can be cancelled and released.
+// DelayControlLevel is the format level from which delayed messages can be cancelled and released,
+// and keep their order when their queue is relocated or restored.
 const DelayControlLevel = 4
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.

@@ -19,7 +19,9 @@ func (ch *channel) takeDelay(properties amqp.RawProperties) amqp.RawProperties {
 		return properties
 	}
 	var header int64
-	if in.options.Delay, header = queueargs.ParseDelay(properties, time.Now()); header == 0 {
+	in.options.Delay, header = queueargs.ParseDelay(properties, time.Now())
+	in.options.Delay.Dated = c.server.metadata.FormatLevel() >= topology.DelayControlLevel
+	if header == 0 {
 		return properties
 	}
 	c.delayProperties = queueargs.AppendNegatedDelay(c.delayProperties[:0], properties, header)

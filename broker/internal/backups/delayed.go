@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
@@ -21,7 +22,7 @@ func checkDelayed(level uint64, head *backup.Head) error {
 }
 
 // appendState appends the ops that give the next message its state in a queue of the given group.
-func (e *enqueuer) appendState(ops []byte, c *backup.Copy, group entry.GroupID) ([]byte, error) {
+func (e *enqueuer) appendState(ops []byte, c *backup.Copy, group entry.GroupID, properties []byte) ([]byte, error) {
 	retry := queue.RetryState{Acquired: c.Acquired}
 	if c.Retry {
 		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
@@ -34,7 +35,7 @@ func (e *enqueuer) appendState(ops []byte, c *backup.Copy, group entry.GroupID) 
 		return ops, nil
 	}
 	ahead, err := e.clockOf(group)
-	return queue.AppendDueTime(ops, c.Due+ahead), err
+	return queue.AppendStampedDueTime(ops, c.Due+ahead, queueargs.StoredStamp(properties, e.Metadata.FormatLevel())), err
 }
 
 // clockOf returns how many milliseconds a group's clock is ahead of the calendar. It asks each group

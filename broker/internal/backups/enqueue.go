@@ -124,7 +124,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 		e.done.Messages += uint64(len(queues))
 		e.done.Bytes += uint64(len(queues) * len(m.Content))
 		s := e.pendingFor(to.Group, quorum)
-		if s.Ops, err = e.appendState(s.Ops, &first, to.Group); err != nil {
+		if s.Ops, err = e.appendState(s.Ops, &first, to.Group, content.Properties); err != nil {
 			return err
 		}
 		s.Ops = appendMessage(s.Ops, &first, queues, priority, m.Content)

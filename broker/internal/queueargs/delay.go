@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -44,15 +45,31 @@ func RemainingDelay(properties amqp.RawProperties, published, now time.Time) que
 // laterDelay returns a delay of the given milliseconds, or until x-opt-delivery-time if that is later.
 func laterDelay(ms int64, headers amqp.RawTable, now time.Time) queue.Delay {
 	delay := queue.Delay{For: time.Duration(min(ms, maxDelay)) * time.Millisecond}
-	field, _ := headers.Lookup(deliveryTimeKey)
-	at := positiveMilliseconds(field)
-	if seconds, ok := field.Timestamp(); ok {
-		at = int64(min(seconds, maxNumber/1000)) * 1000
-	}
+	at := deliveryTime(headers)
 	if left := time.Duration(min(at-now.UnixMilli(), maxDelay)) * time.Millisecond; at > 0 && left > delay.For {
 		delay = queue.Delay{For: left, Stamp: uint64(at)}
 	}
 	return delay
+}
+
+// deliveryTime returns x-opt-delivery-time in milliseconds, or 0.
+func deliveryTime(headers amqp.RawTable) int64 {
+	field, _ := headers.Lookup(deliveryTimeKey)
+	if seconds, ok := field.Timestamp(); ok {
+		return int64(min(seconds, maxNumber/1000)) * 1000
+	}
+	return positiveMilliseconds(field)
+}
+
+// StoredStamp returns the stamp of a stored delayed message, for queue.AppendStampedDueTime at the given
+// format level. It returns 0 if x-delay may have set the message's time.
+func StoredStamp(properties amqp.RawProperties, level uint64) uint64 {
+	headers, _ := properties.Headers()
+	field, _ := headers.Lookup(delayKey)
+	if negated, _ := field.Integer(); negated < 0 || level < topology.DelayControlLevel {
+		return 0
+	}
+	return uint64(deliveryTime(headers))
 }
 
 // maxNumber is the value of a header whose number is too large for an integer.

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -17,6 +18,7 @@ type delayedPass struct {
 	// ahead is how many milliseconds the new group's clock is ahead of the former group's clock. One
 	// value serves all messages, so that their due times keep their order.
 	ahead int64
+	level uint64 // the format level
 }
 
 // startDelayed begins a pass, and carries its first page. REQUIRES: the carrier is idle.
@@ -25,7 +27,8 @@ func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
 	if err != nil {
 		return err
 	}
-	c.delayed = delayedPass{queue.FirstDelayed, number, ahead}
+	c.delayed = delayedPass{next: queue.FirstDelayed, number: number, ahead: ahead}
+	c.config.View(func(s *topology.State) { c.delayed.level = s.FormatLevel() })
 	return c.carryDelayed(ctx)
 }
 
@@ -43,7 +46,7 @@ func (c *carrier) carryDelayed(ctx context.Context) error {
 			return err
 		}
 		if content != nil {
-			ops = appendDelayed(ops, c.queue.ID, d, c.delayed.ahead, content)
+			ops = appendDelayed(ops, c.queue.ID, d, &c.delayed, content)
 		}
 		if unsent++; len(ops) < submitBytes && i+1 < len(page) {
 			continue

@@ -16,10 +16,10 @@ func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, 
 	return appendEnqueue(ops, q, left, m)
 }
 
-// appendDelayed is appendMessage for a delayed message. The new group's clock is the given number of
-// milliseconds ahead.
-func appendDelayed(ops []byte, q entry.QueueID, d *queue.DelayedMessage, ahead int64, m *entry.Content) []byte {
-	ops = queue.AppendDueTime(queue.AppendRelocated(ops, d.ID, d.Deliveries, false), d.Due/int64(time.Millisecond)+ahead)
+// appendDelayed is appendMessage for a delayed message.
+func appendDelayed(ops []byte, q entry.QueueID, d *queue.DelayedMessage, pass *delayedPass, m *entry.Content) []byte {
+	ops = queue.AppendRelocated(ops, d.ID, d.Deliveries, false)
+	ops = queue.AppendStampedDueTime(ops, d.Due/int64(time.Millisecond)+pass.ahead, queueargs.StoredStamp(m.Properties, pass.level))
 	left := uint64(0)
 	if d.Expires {
 		left = uint64(d.Lifetime.Milliseconds()) + 1
