@@ -52,6 +52,7 @@ type Op struct {
 	// is the same key without the user, as version 0.1.0 wrote it, or nil if the key has no user.
 	producer, withoutUser []byte
 
+	delayOffset int  // enqueues with a delay: where Delay.For is in the payload
 	HasPriority bool // enqueues: tells priority 0 from no priority
 
 	exchanges     []DeduplicatingExchange // enqueues
@@ -229,7 +230,7 @@ func (o *Op) readEnqueue(r *varint.Reader) {
 	if o.exchanges = nil; o.Kind == Deduplicated {
 		o.readDeduplicated(r)
 	}
-	o.Delay.For = 0
+	o.Delay.For, o.delayOffset = 0, r.Offset()
 	if o.Kind == Delayed || o.Kind == Dated {
 		o.Delay = Delay{For: time.Duration(r.AtMost(maxTTLMillis)) * time.Millisecond, Stamp: r.Uvarint()}
 		if o.Delay.Dated = o.Kind == Dated; o.Delay.Dated {

@@ -56,6 +56,23 @@ func AppendDelay(dst []byte, d Delay) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(append(dst, byte(Delayed)), delay), d.Stamp)
 }
 
+// RenewDelays shortens, in place, each delay with a stamp to the time that is left until the stamp. Without
+// this step, an op that has waited would be late, and so would all later messages with its stamp.
+func RenewDelays(ops []byte, now time.Time) {
+	var op Op
+	for b := batchOfOps(ops); b.NextOp(&op); op.Delay.For = 0 {
+		left := max(int64(op.Delay.Stamp)-now.UnixMilli(), 1)
+		if op.Delay.Stamp == 0 || op.Delay.At > 0 || left >= op.Delay.For.Milliseconds() {
+			continue
+		}
+		// The varint keeps its length, so that nothing behind it moves.
+		for i, more := op.delayOffset, true; more; i, left = i+1, left>>7 {
+			more = ops[i] >= 0x80
+			ops[i] = ops[i]&0x80 | byte(left&0x7f)
+		}
+	}
+}
+
 // AppendDue appends an op that makes a queue's delayed messages ready if they are due at the time
 // of the batch: the earliest first, and at most limit. REQUIRES: limit <= maxDueLimit.
 func AppendDue(dst []byte, q entry.QueueID, limit int) []byte {

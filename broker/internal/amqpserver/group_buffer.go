@@ -27,6 +27,7 @@ type groupBuffer struct {
 	published int              // the number of publishes in ops; acks are appended after them
 	confirms  []confirmRange   // confirm tags of the publishes in ops
 	quorum    replicate.Quorum // the ack quorum of those publishes
+	delays    bool             // some of those publishes are delayed
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in conn.dirty
 }
@@ -87,6 +88,7 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, 
 	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
+	b.delays = b.delays || o.Delay.For > 0
 	b.markDirty()
 }
 
@@ -134,11 +136,12 @@ func (b *groupBuffer) flush() {
 	if len(b.ops) == 0 {
 		return
 	}
-	ops, confirms, quorum := b.ops, b.confirms, b.quorum
+	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
+	b.delays = false
 	b.ops, b.published, b.confirms, b.quorum = nil, 0, nil, replicate.QuorumMajority
 	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || len(confirms) == 0, WantsConfirm: len(confirms) > 0,
-		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms),
+		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms), Delays: delays,
 	}}, &b.conn.slot, &b.conn.tally)
 }

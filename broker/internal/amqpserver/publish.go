@@ -310,6 +310,7 @@ func (ch *channel) enqueueAssembled() {
 		return
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
+	delayed := in.options.Delay.For > 0
 	c.tally.published(ch, in.route, in.size)
 	ch.endContent()
 	tag := ch.nextTag()
@@ -317,6 +318,7 @@ func (ch *channel) enqueueAssembled() {
 		if tag != 0 {
 			b.requireQuorum(quorum)
 		}
+		b.delays = b.delays || delayed
 		if b.ops == nil {
 			b.ops = ops
 		} else {
@@ -335,7 +337,7 @@ func (ch *channel) enqueueAssembled() {
 	}
 	b.flush()
 	// A publish without a confirm must not time out: its client would never learn of the loss.
-	s := &submission{Submission: gateway.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0}}
+	s := &submission{Submission: gateway.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed}}
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: &ch.confirms, first: tag, last: tag}}
 	}

@@ -375,6 +375,7 @@ func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp,
 	for _, b := range slices.SortedFunc(maps.Keys(to), func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) }) {
 		p := tx.part(b)
 		p.quorum = c.server.quorums.Load().Stronger(p.quorum, from.quorum)
+		p.delays = p.delays || from.delays
 		if len(p.ops) >= txEntryBytes {
 			p.full, p.ops = append(p.full, p.ops), nil
 		}

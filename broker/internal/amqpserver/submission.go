@@ -40,7 +40,7 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, Submission: gateway.Submission{
-			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true,
+			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true, Delays: p.delays,
 		}}
 		if i == len(p.full) {
 			s.Settlements = p.settlements

@@ -42,6 +42,7 @@ type txPart struct {
 	// the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
+	delays      bool // some publish is delayed
 }
 
 // txSettlement is a delivery that was acked, nacked or rejected.
@@ -82,6 +83,7 @@ func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queuear
 		}
 		before := len(p.ops)
 		p.quorum = ch.conn.server.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
+		p.delays = p.delays || o.Delay.For > 0
 		p.ops = append(ch.conn.appendProducer(p.ops, o, r, t), r.deduplicated...)
 		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
 		added += len(p.ops) - before + len(t.queues)*referenceBytes

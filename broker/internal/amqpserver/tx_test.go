@@ -3,11 +3,13 @@ package amqpserver
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // recordingGroup records the submissions that it receives.
@@ -83,4 +85,23 @@ func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 		}
 	}
 	t.Error("the transaction never reached its size limit")
+}
+
+// The gateway renews the delays of a marked submission, so a late commit makes no message late.
+func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Hour} {
+		g := &recordingGroup{}
+		c := &connection{server: newTestServer(nil, g)}
+		c.server.held.limit = 1 << 30
+		c.outbox.init()
+		tx, r := &transaction{}, &route{targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}
+		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
+			if err := tx.publish(&channel{conn: c}, r, false, &o, []byte{0, 0}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if tx.parts[0].submit(func(error) {}); g.taken[0].Delays != (delay > 0) {
+			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
+		}
+	}
 }

@@ -135,7 +135,7 @@ func (c *Client) resume() {
 	for _, s := range c.mu.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			c.toLeader(NewSubmit(s))
+			c.toLeader(c.submitMessage(s))
 		}
 	}
 	// Rejections precede MsgResumed. Once the session has resumed, the leader may delete their queue:

@@ -31,6 +31,8 @@ type Submission struct {
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
 	MayLinger, MayWait bool
+	// Delays is set if Ops has delayed publishes.
+	Delays bool
 
 	// weak is set if Quorum is a weak quorum: one that needs fewer copies than a commit does.
 	weak bool
@@ -87,9 +89,21 @@ func (c *Client) submitLocked(s *Submission) {
 	for _, n := range s.Settlements {
 		c.settled(n)
 	}
-	if c.enqueue(NewSubmit(s)); !held {
+	if c.enqueue(c.submitMessage(s)); !held {
 		c.sendWaiting()
 	}
+}
+
+// submitMessage returns the message that sends a submission now. A transaction, a slow upload or an
+// election may have held the submission up, so its delays are computed again. REQUIRES: mu held.
+func (c *Client) submitMessage(s *Submission) *Message {
+	if s.Delays {
+		if s.resubmitted {
+			s.Ops = slices.Clone(s.Ops) // A former leader on this broker may still read them.
+		}
+		queue.RenewDelays(s.Ops, c.Now())
+	}
+	return NewSubmit(s)
 }
 
 // toLeader sends a message after those that are waiting. REQUIRES: mu held.

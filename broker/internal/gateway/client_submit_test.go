@@ -180,3 +180,30 @@ type link func(*Message) bool
 
 func (l link) SendTo(_ string, _ byte, m *Message) bool { return l(m) }
 func (link) Room(string, int) bool                      { return true }
+
+// Both the wait before the submission and the wait for the next leader count towards a delivery time.
+func TestASubmissionThatWaitedKeepsItsDeliveryTime(t *testing.T) {
+	u := newClientUnderTest(t, 3)
+	var ops []byte
+	for _, stamp := range []uint64{uint64(u.clock.Add(time.Minute).UnixMilli()), 0} {
+		ops = queue.AppendEnqueue(queue.AppendDelay(ops, queue.Delay{For: time.Minute, Stamp: stamp}), []entry.QueueID{1}, 0)
+	}
+	var delays []time.Duration
+	u.Remote = link(func(m *Message) bool {
+		if b, op := new(queue.Batch), new(queue.Op); m.Kind == MsgSubmit {
+			_ = b.Open(queue.AppendSubmission(queue.AppendBatch(nil, 0), 1, 1, m.SubmittedOps()))
+			for b.NextSubmission(); b.NextOp(op); {
+				delays = append(delays, op.Delay.For)
+			}
+		}
+		return true
+	})
+	u.ledBy("b2", 1)
+	u.clock = u.clock.Add(5 * time.Second)
+	u.Submit(&Submission{Ops: ops, Delays: true})
+	u.clock = u.clock.Add(time.Hour)
+	u.ledBy("b3", 2)
+	if want := []time.Duration{55 * time.Second, time.Minute, time.Millisecond, time.Minute}; !slices.Equal(delays, want) {
+		t.Errorf("the leaders got the delays %v, want %v", delays, want)
+	}
+}
