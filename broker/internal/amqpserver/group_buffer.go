@@ -14,6 +14,9 @@ import (
 // without waiting.
 const flushBytes = 256 << 10
 
+// publishOverhead estimates the bytes of a publish's op, besides its properties and its body.
+const publishOverhead = 48
+
 // groupBuffer collects the ops of one connection for one queue group until they are
 // submitted. The connection's reader owns the fields unless their comments say otherwise.
 type groupBuffer struct {
@@ -27,7 +30,7 @@ type groupBuffer struct {
 	published int              // the number of publishes in ops; acks are appended after them
 	confirms  []confirmRange   // confirm tags of the publishes in ops
 	quorum    replicate.Quorum // the ack quorum of those publishes
-	delays    bool             // some of those publishes are delayed
+	mix       raftgroup.Mix    // of those publishes
 	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // whether this buffer is in conn.dirty
 }
@@ -68,13 +71,13 @@ func (b *groupBuffer) markDirty() {
 	}
 }
 
-// requireQuorum sets the ack quorum for the next publish. A submission has a single quorum, so
-// buffered publishes with a different quorum are submitted first.
-func (b *groupBuffer) requireQuorum(quorum replicate.Quorum) {
-	if quorum != b.quorum {
-		if len(b.confirms) > 0 {
-			b.flush()
-		}
+// prepare must precede each publish. It submits the buffered publishes if the next one can't share their
+// submission: because it is confirmed at another ack quorum, or because raftgroup.Mix forbids it.
+func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool, size int) {
+	if mix := b.mix; !mix.Add(delayed, size) || confirmed && quorum != b.quorum && len(b.confirms) > 0 {
+		b.flush()
+	}
+	if b.mix.Add(delayed, size); confirmed {
 		b.quorum = quorum
 	}
 }
@@ -88,14 +91,13 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, 
 	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
 	b.ops = append(b.ops, body...)
 	b.published++
-	b.delays = b.delays || o.Delay.For > 0
 	b.markDirty()
 }
 
 // confirmTo records the channel and tag for confirming the last publish in b.ops. shared is set if
 // other groups must confirm the publish too.
 //
-// REQUIRES: requireQuorum was called before the publish was appended.
+// REQUIRES: prepare was called before the publish was appended.
 func (b *groupBuffer) confirmTo(to *confirms, tag uint64, shared *sharedConfirm) {
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
@@ -136,8 +138,8 @@ func (b *groupBuffer) flush() {
 	if len(b.ops) == 0 {
 		return
 	}
-	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.delays
-	b.delays = false
+	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
+	b.mix = raftgroup.Mix{}
 	b.ops, b.published, b.confirms, b.quorum = nil, 0, nil, replicate.QuorumMajority
 	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,

@@ -285,9 +285,7 @@ func (ch *channel) enqueue(properties, body []byte) error {
 	}
 	for i := range r.targets {
 		t := &r.targets[i]
-		if tag != 0 {
-			t.buffer.requireQuorum(t.required(options.MinQuorum))
-		}
+		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
 		t.buffer.enqueue(&options, r, t, properties, body)
 		if tag != 0 {
 			t.buffer.confirmTo(&ch.confirms, tag, shared)
@@ -315,10 +313,7 @@ func (ch *channel) enqueueAssembled() {
 	ch.endContent()
 	tag := ch.nextTag()
 	if len(ops) < ownSubmissionBytes {
-		if tag != 0 {
-			b.requireQuorum(quorum)
-		}
-		b.delays = b.delays || delayed
+		b.prepare(tag != 0, quorum, delayed, len(ops))
 		if b.ops == nil {
 			b.ops = ops
 		} else {

@@ -3,10 +3,13 @@ package amqpserver
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // Regression test: a large message that was published without confirms was dropped at the publish
@@ -31,4 +34,26 @@ func TestOnlyPublishesWithConfirmsTimeOut(t *testing.T) {
 		}
 		expectNothingHeld(t, s, c)
 	})
+}
+
+func TestADelayedPublishSharesItsSubmissionWithFewOtherBytes(t *testing.T) {
+	g := &recordingGroup{}
+	c := &connection{server: newTestServer(nil, g)}
+	c.outbox.init()
+	b := c.groupBuffer(1)
+	r := &route{targets: []target{{buffer: b, queues: []entry.QueueID{1}}}}
+	for i := range 63 {
+		o, body := queueargs.PublishOptions{}, make([]byte, 1000)
+		if i%21 == 20 {
+			o.Delay.For, body = time.Hour, nil
+		}
+		b.prepare(false, 0, o.Delay.For > 0, len(body)+publishOverhead)
+		b.enqueue(&o, r, &r.targets[0], []byte{0, 0}, body)
+	}
+	c.flush()
+	for i, s := range g.taken {
+		if delayed := i%2 == 1; s.Delays != delayed || delayed && len(s.Ops) > 4<<10 || len(g.taken) != 6 {
+			t.Errorf("submission %d of %d has %d bytes (delays: %v), want 6, and every second one small and delayed", i, len(g.taken), len(s.Ops), s.Delays)
+		}
+	}
 }

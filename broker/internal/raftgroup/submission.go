@@ -30,6 +30,8 @@ type Submission struct {
 	// MayWait is set if the publisher keeps sending without waiting for confirms, so the submission
 	// may linger briefly.
 	MayWait bool
+	// Delays is set if Ops has delayed publishes: see Mix.
+	Delays bool
 
 	// Session and Seq make the submission idempotent. The gateway sets them.
 	Session entry.SessionID
