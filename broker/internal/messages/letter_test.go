@@ -3,7 +3,9 @@ package messages
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
+	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -34,11 +36,21 @@ func TestAMessageThatIsMovedAgainIsEnqueuedOnce(t *testing.T) {
 	}
 }
 
-func TestTextIsFoundAnywhereInAMessage(t *testing.T) {
-	c := entry.Content{Exchange: []byte("Orders"), RoutingKey: []byte("eu.de"), Properties: []byte("\x01Id-7"), Body: []byte("Grüße\xff")}
-	for text, found := range map[string]bool{"": true, "orders": true, "EU.DE": true, "id-7": true, "GRüSSE": false, "GRüßE": true, "Ü": false, "\xff": true, "orderseu": false} {
-		if newMatcher(text).matches(&c) != found {
-			t.Errorf("matching %q returned %v, want %v", text, !found, found)
+func TestTextIsFoundInTheDecodedMessage(t *testing.T) {
+	p := amqp.Properties{MessageID: "Id-7", DeliveryMode: 2, Timestamp: time.Unix(0x30303030, 0), Headers: amqp.Table{
+		"x-delay": int32(-999), "x-opt-delivery-time": int64(888), "order": int32(4711), "zeros": int32(0x3030), "at": time.Unix(0x30, 0),
+		"nested": []any{amqp.Table{"why": []byte("ÄRGER")}, 3456789.5, float32(1.1), amqp.Decimal{Scale: 2, Value: 1995}},
+	}}
+	c := entry.Content{Exchange: []byte("Shop"), RoutingKey: []byte("eu.de"), Properties: p.Append(nil), Body: []byte("Grüße\xff")}
+	check := func(browsed, delayed bool, texts ...string) {
+		for _, text := range texts {
+			a, b := newMatcher(Selection{Match: text}).matches(&c), newMatcher(Selection{Match: text, Delayed: true}).matches(&c)
+			if a != browsed || b != delayed {
+				t.Errorf("%q is found in a ready message: %v, in a delayed one: %v; want %v and %v", text, a, b, browsed, delayed)
+			}
 		}
 	}
+	check(true, true, "", "shop", "EU.DE", "id-7", "GRÜßE", "\xff", "4711", "ärger", "3456789.5", "1.1", "19.95")
+	check(true, false, "delay", "order", "why", "999", "888")
+	check(false, false, "0", "\x02", "\xfe", "GRüSSE", "shopeu")
 }

@@ -129,7 +129,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 		return part, ErrNotHere
 	}
 	var slot slots.Slot
-	reader, matcher, until := s.Bodies.Reader(ctx, &slot), newMatcher(wanted.Match), time.Now().Add(partTime)
+	reader, matcher, until := s.Bodies.Reader(ctx, &slot), newMatcher(wanted), time.Now().Add(partTime)
 	defer reader.Release()
 	for part.Next = wanted.After; ; {
 		var page []queue.Browsed

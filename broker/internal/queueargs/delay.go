@@ -72,6 +72,12 @@ func StoredStamp(properties amqp.RawProperties, level uint64) uint64 {
 	return uint64(deliveryTime(headers))
 }
 
+// DeleteDelay deletes the headers that delay a message.
+func DeleteDelay(headers amqp.Table) {
+	delete(headers, delayKey)
+	delete(headers, deliveryTimeKey)
+}
+
 // maxNumber is the value of a header whose number is too large for an integer.
 const maxNumber = 1 << 62
 

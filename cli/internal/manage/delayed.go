@@ -24,7 +24,7 @@ func DelayedCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
 		return api.WithDefaultTimeout(api.Flags(append(more,
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
-			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, ignoring case"},
+			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, header values, text properties, routing key or exchange"},
 		)...), changeTime)
 	}
 	ending := func(verb, done, usage string) *cli.Command {
