@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,6 +28,8 @@ type growth struct {
 	t *testing.T
 	// times multiplies the input. Once is enough to kill or block a broker that lacks the bound.
 	times int
+	// delays is set if the run publishes delayed messages, which a queue's publish total omits.
+	delays bool
 }
 
 // TestGrowth grows state that outlives its publishes. Each run must end with a wait or a refusal: the
@@ -40,13 +44,15 @@ func TestGrowth(t *testing.T) {
 		{"paused keys", growth.pausedKeys},
 		{"copies of a history", growth.histories},
 		{"consumers", growth.consumers},
+		{"delayed messages in memory", func(g growth) { g.delayed(1114, false) }},
+		{"delayed messages on disk", func(g growth) { g.delayed(2000, true) }},
 	} {
 		t.Run(run.name, func(t *testing.T) {
 			b := start(t, systemtest.Binary(t), 512<<20, "--memory-high-watermark", "205MiB")
 			connection, channel, err := b.channel()
 			testsupport.Must(t, err)
 			defer connection.Close()
-			g := growth{b, channel, t, size(10, 1)}
+			g := growth{b, channel, t, size(10, 1), false}
 			g.declare("afterwards", true, nil)
 			run.play(g)
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
@@ -97,7 +103,9 @@ func (g growth) flood(exchange, queue string, n int, message func(i int) (wire.T
 				remedy()
 			}
 			q, before := g.queue(queue), got
-			got = max(got, q.Stats().Publish.Total)
+			if got = max(got, q.Stats().Publish.Total); g.delays {
+				got = max(got, q.Stats().Publish.Total+q.Delayed)
+			}
 			return got > before
 		})
 	}
@@ -199,4 +207,35 @@ func (g growth) consumers() {
 		last = c
 	}
 	wait.Until(g.t, "a refusal", func() error { return last.wasRefused(g.t.Context()) })
+}
+
+// delayed publishes one tiny delayed message for every 200 messages of 1 kB, which the queue drops. The
+// delayed messages must not keep their neighbours in memory or on disk.
+func (g growth) delayed(n int, durable bool) {
+	g.delays = true
+	g.declare("mixed", durable, amqp.Table{"x-max-length": 1})
+	later, body := wire.Table{"x-delay": int32(3_600_000)}, make([]byte, 1000)
+	g.flood("", "mixed", g.times*n*201, func(i int) (wire.Table, []byte) {
+		if i%201 == 0 {
+			return later, nil
+		}
+		return nil, body
+	}, nil)
+	if got := g.queue("mixed").Delayed; got != uint64(g.times*n) {
+		g.t.Errorf("BROKEN PROMISE: the queue has %d delayed messages, want %d", got, g.times*n)
+	}
+	limit := 128<<20 + int64(g.times*n)*(8<<10) // the newest segments, and what docs/limits.md allows for each message
+	wait.Until(g.t, "the log to shrink", func() error {
+		var bytes int64
+		err := filepath.Walk(g.Config.Dir, func(_ string, info fs.FileInfo, err error) error {
+			if err == nil {
+				bytes += info.Size()
+			}
+			return err
+		})
+		if err == nil && bytes > limit {
+			return fmt.Errorf("the data take %d MiB, want at most %d", bytes>>20, limit>>20)
+		}
+		return err
+	})
 }
