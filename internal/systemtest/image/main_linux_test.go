@@ -83,7 +83,11 @@ func buildAndEnclose() error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	build := exec.Command("go", "run", ".", "-out", dir, "-kinds", "image-rabbitmq", "-platforms", "linux/"+runtime.GOARCH,
+	kinds := "image-rabbitmq"
+	if hasPodman() {
+		kinds += ",image"
+	}
+	build := exec.Command("go", "run", ".", "-out", dir, "-kinds", kinds, "-platforms", "linux/"+runtime.GOARCH,
 		"-binary", os.Getenv("MIRRORMQ")) // Without a path, packaging builds the program.
 	build.Dir, build.Env = "../../../packaging", append(os.Environ(), "SOURCE_DATE_EPOCH=1700000000")
 	if out, err := build.CombinedOutput(); err != nil {
