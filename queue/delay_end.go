@@ -26,6 +26,12 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 	}
 }
 
+// DelayedInTransit reports whether some of a queue's delayed messages may be in another group.
+func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
+	q := m.find(id)
+	return q != nil && !q.mayBecomeDue()
+}
+
 // LastDelayed returns a bound for the ids that BrowseDelayed reports now. Later publishes get higher ids.
 func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {
 	if q := m.find(id); q != nil && q.delayed != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 const (
@@ -33,7 +34,18 @@ func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 // browseDelayed lists the messages that wait for their time or for a retry.
 func (s *Server) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
 	tag, after, err := messages.CutTag(r.URL.Query().Get("after"))
-	s.serveBrowse(w, r, args, messages.Selection{After: after, Delayed: true, Tag: tag}, err)
+	if s.checkDelayLevel(w) {
+		s.serveBrowse(w, r, args, messages.Selection{After: after, Delayed: true, Tag: tag}, err)
+	}
+}
+
+// checkDelayLevel refuses a request while the queue's leader may lack its route, and would answer 404.
+func (s *Server) checkDelayLevel(w http.ResponseWriter) bool {
+	if level := s.config.Source.Cluster().FormatLevel; level > 0 && level < topology.DelayControlLevel { // A starting broker reports 0.
+		writeFailure(w, messages.ErrDelayLevel)
+		return false
+	}
+	return true
 }
 
 // endDelays returns the handler that cancels delayed messages, or the one that releases them.
@@ -47,7 +59,7 @@ func (s *Server) endDelays(cancel bool) handler {
 			badRequest(w, fmt.Sprintf("want exactly one of ids (up to %d), match and all", maxBrowsed))
 			return
 		}
-		if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
+		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.forwardedToLeader(w, r, args, marshal(body)) {
 			return
 		}
 		user := viewerOf(r).name

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
+	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
@@ -84,10 +85,13 @@ func (s *Source) checkMove(m messages.Move) error {
 	return nil
 }
 
-// messagesError replaces an error that is caused by a change of leader with a clearer error.
+// messagesError replaces an error that is caused by a change of leader or group with a clearer error.
 func messagesError(err error) error {
 	if errors.Is(err, messages.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
 		return errors.New("another broker has become the queue's leader: try again")
+	}
+	if errors.Is(err, queuegroup.ErrInTransit) {
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	return err
 }

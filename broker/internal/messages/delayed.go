@@ -15,7 +15,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-var errUndecided = errors.New("the queue's group has not answered in time: the request may still take effect")
+var (
+	// ErrDelayLevel refuses requests for delayed messages below topology.DelayControlLevel.
+	ErrDelayLevel = fmt.Errorf("%w: upgrade all brokers to release 0.4.0 first", httpapi.ErrRefused)
+	errUndecided  = errors.New("the queue's group has not answered in time: the request may still take effect")
+)
 
 // A queue numbers its delayed messages anew when it changes its group or is declared again. An id from
 // before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
@@ -38,11 +42,15 @@ func IDText(tag string, id entry.MessageID) string {
 	return strings.TrimPrefix(fmt.Sprintf("%s-%d", tag, id), "-")
 }
 
-func checkTag(q *topology.Queue, tag string) error {
-	if tag != "" && tag != tagOf(q) {
+// checkTag refuses the tag of another queue. The argument byID is false if the tag only continues an earlier request.
+func checkTag(q *topology.Queue, tag string, byID bool) error {
+	switch {
+	case tag == "" || tag == tagOf(q):
+		return nil
+	case byID:
 		return fmt.Errorf("%w: the ids are from another queue, or the queue has moved: list its delayed messages again", httpapi.ErrRefused)
 	}
-	return nil
+	return fmt.Errorf("%w: the queue has changed its group or was declared again meanwhile: start again", httpapi.ErrRefused)
 }
 
 // EndDelays cancels or releases the next batch of the selected delayed messages.
@@ -52,7 +60,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	case q.Exclusive:
 		return httpapi.DelaysEnded{}, errExclusive
 	case s.Metadata.FormatLevel() < topology.DelayControlLevel:
-		return httpapi.DelaysEnded{}, fmt.Errorf("%w: upgrade all brokers to release 0.4.0 first", httpapi.ErrRefused)
+		return httpapi.DelaysEnded{}, ErrDelayLevel
 	case g == nil:
 		return httpapi.DelaysEnded{}, ErrNotHere
 	}
@@ -80,7 +88,7 @@ func (s *Store) selectDelayed(ctx context.Context, q *topology.Queue, r *httpapi
 	done.Until = cmp.Or(r.Until, IDText(tagOf(q), last))
 	for _, text := range append([]string{r.After, done.Until}, r.IDs...) {
 		tag, id, err := CutTag(text)
-		if err = cmp.Or(err, checkTag(q, tag)); err != nil {
+		if err = cmp.Or(err, checkTag(q, tag, len(r.IDs) > 0)); err != nil {
 			return nil, done, err
 		}
 		ids = append(ids, id)

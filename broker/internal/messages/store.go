@@ -103,7 +103,7 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 	if q.Exclusive {
 		return nil, part, errExclusive
 	}
-	if err := checkTag(q, wanted.Tag); err != nil {
+	if err := checkTag(q, wanted.Tag, false); err != nil {
 		return nil, part, err
 	}
 	size := 0

@@ -2,12 +2,14 @@ package queuegroup
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -45,5 +47,27 @@ func TestExpiredKeysAreSweptFromFormatLevel4On(t *testing.T) {
 		if got := u.State().KnownKeys(linkQueue); got != want {
 			t.Errorf("at format level %d the queue keeps %d expired keys, want %d", 3+i, got, want)
 		}
+	}
+}
+
+func TestDelayedMessagesAreNotListedInTransit(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	u.peers[0].Submit(&gateway.Submission{Ops: append(queue.AppendDelay(nil, queue.Delay{For: time.Hour}), publishOps()...)})
+	u.run()
+	adopt, _ := u.State().AppendAdopt(nil, linkQueue, 7)
+	next := newLeaderUnderTest(t, "b1")
+	next.peers[0].Submit(&gateway.Submission{Ops: append(queue.AppendDelete(nil, linkQueue, false), adopt...)})
+	for _, want := range []error{ErrInTransit, nil} {
+		next.run()
+		answer := make(chan error, 1)
+		go func() {
+			_, _, err := next.Group.BrowseDelayed(t.Context(), linkQueue, 0, 1)
+			answer <- err
+		}()
+		wait.For(t, "the group answers", func() bool { next.run(); return len(answer) > 0 })
+		if err := <-answer; !errors.Is(err, want) {
+			t.Errorf("listing returned the error %v, want %v", err, want)
+		}
+		next.peers[0].Submit(&gateway.Submission{Ops: queue.AppendDelayedArrived(nil, linkQueue)})
 	}
 }

@@ -3,6 +3,7 @@ package queuegroup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -96,12 +97,20 @@ func (g *Group) afterDue(f func()) {
 	f()
 }
 
+// ErrInTransit is returned while a queue's delayed messages are on their way to another group.
+var ErrInTransit = errors.New("the queue is changing its group: try again")
+
 // BrowseDelayed is like Browse, for delayed and paused messages. Their due times are on the wall clock.
 // BrowseDelayed also returns the bound from queue.Machine.LastDelayed.
 func (g *Group) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
 	list []queue.Browsed, last entry.MessageID, err error,
 ) {
+	var refusal error
 	err = g.leading(ctx, false, func() {
+		if g.state.DelayedInTransit(q) {
+			refusal = ErrInTransit
+			return
+		}
 		ahead := g.time() - g.clock.wall().UnixNano()
 		last = g.state.LastDelayed(q)
 		g.state.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
@@ -110,7 +119,7 @@ func (g *Group) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.
 			return len(list) < limit
 		})
 	})
-	return list, last, err
+	return list, last, cmp.Or(err, refusal)
 }
 
 // EndDelays proposes the op of queue.AppendEndDelays, and returns its result. After an error, the op may

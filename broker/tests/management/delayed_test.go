@@ -3,6 +3,7 @@ package management
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,6 +74,10 @@ func TestDelayedMessagesAreListedCancelledAndReleased(t *testing.T) {
 	c.Declare("q", nil)
 	delay(slices.Repeat(bt.Texts("m"), 1030)...)
 	bt.Request(t, b, bt.Guest, "POST", path+"/cancel", byID, 409) // The numbers now belong to other messages.
+	continued := fmt.Sprintf(`{"all":true,"after":%q}`, list[2].ID)
+	if answer := bt.Request(t, b, bt.Guest, "POST", path+"/cancel", continued, 409); !strings.Contains(string(answer), "start again") {
+		t.Errorf("a batch for the former queue got %s, want the advice to start again", answer)
+	}
 	first := post("cancel", `{"all":true}`, 1024)
 	delay(bt.Texts("later")...)
 	if rest := post("cancel", fmt.Sprintf(`{"all":true,"after":%q,"until":%q}`, *first.Next, first.Until), 6); rest.Next != nil {

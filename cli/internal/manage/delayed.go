@@ -106,6 +106,9 @@ func endDelays(c *cli.Context, verb, done string) error {
 		return err
 	}
 	request := httpapi.DelayedRequest{IDs: c.StringSlice("id"), Match: c.String("match"), All: c.Bool("all")}
+	if slices.Contains(request.IDs, "") {
+		return exit.Usagef("--id is empty: take an id from mirrormq delayed list")
+	}
 	if !request.SelectsOneWay() {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}

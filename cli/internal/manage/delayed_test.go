@@ -21,6 +21,7 @@ func TestDelayedMessagesAreListedCancelledAndReleased(t *testing.T) {
 		t.Fatalf("the list has the cells %q, want one row for the first message", row)
 	}
 	run("delayed cancel q").Want(t, exit.Usage, "--all")
+	run("delayed cancel q --id=").Want(t, exit.Usage, "--id is empty")
 	run("delayed list missing").Want(t, exit.NotFound, "no queue")
 	run("delayed release q --id "+row[0]).Want(t, exit.OK)
 	run("delayed cancel q --id "+row[0]).Want(t, exit.NotFound, "no longer delayed")
