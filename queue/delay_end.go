@@ -29,7 +29,7 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 // DelayedInTransit reports whether some of a queue's delayed messages may be in another group.
 func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
 	q := m.find(id)
-	return q != nil && !q.mayBecomeDue()
+	return q != nil && (!q.mayBecomeDue() || q.arriving()) // Paused messages travel with the ready ones.
 }
 
 // LastDelayed returns a bound for the ids that BrowseDelayed reports now. Later publishes get higher ids.

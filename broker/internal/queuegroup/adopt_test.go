@@ -57,7 +57,11 @@ func TestDelayedMessagesAreNotListedInTransit(t *testing.T) {
 	adopt, _ := u.State().AppendAdopt(nil, linkQueue, 7)
 	next := newLeaderUnderTest(t, "b1")
 	next.peers[0].Submit(&gateway.Submission{Ops: append(queue.AppendDelete(nil, linkQueue, false), adopt...)})
-	for _, want := range []error{ErrInTransit, nil} {
+	steps := [][]byte{queue.AppendDelayedArrived(nil, linkQueue), queue.AppendArrived(nil, linkQueue)}
+	for i, want := range []error{ErrInTransit, ErrInTransit, nil} {
+		if i > 0 {
+			next.peers[0].Submit(&gateway.Submission{Ops: steps[i-1]})
+		}
 		next.run()
 		answer := make(chan error, 1)
 		go func() {
@@ -66,8 +70,7 @@ func TestDelayedMessagesAreNotListedInTransit(t *testing.T) {
 		}()
 		wait.For(t, "the group answers", func() bool { next.run(); return len(answer) > 0 })
 		if err := <-answer; !errors.Is(err, want) {
-			t.Errorf("listing returned the error %v, want %v", err, want)
+			t.Errorf("after %d steps, listing returned the error %v, want %v", i, err, want)
 		}
-		next.peers[0].Submit(&gateway.Submission{Ops: queue.AppendDelayedArrived(nil, linkQueue)})
 	}
 }
