@@ -37,6 +37,9 @@ type enqueuer struct {
 	relocations uint64                  // value of Metadata.Relocations when the targets were last updated
 	followed    time.Time               // when the targets were last known to be up to date
 
+	rooms    map[entry.QueueID]*room // plan.tighter, by the id in the backup
+	overfull bool                    // a room is exceeded, so the remaining messages are only counted
+
 	mu  sync.Mutex
 	err error // the error of the first failed submission
 }
@@ -44,7 +47,10 @@ type enqueuer struct {
 // enqueue enqueues all remaining messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*gateway.Submission), slots: make(chan struct{}, maxSubmissions)}
-	e.clocks = make(map[entry.GroupID]int64)
+	e.clocks, e.rooms = make(map[entry.GroupID]int64), make(map[entry.QueueID]*room)
+	for _, one := range j.plan.tighter {
+		e.rooms[one.of.ID] = one
+	}
 	var m backup.Message
 	for {
 		err := r.Next(&m)
@@ -62,6 +68,14 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 		if err != nil {
 			return err
 		}
+	}
+	if e.overfull {
+		for _, one := range j.plan.tighter {
+			if one.exceeded() {
+				j.plan.conflict("%s", one)
+			}
+		}
+		return errors.New(j.plan.listConflicts())
 	}
 	if err := e.updateTargets(); err != nil {
 		return err
@@ -97,6 +111,15 @@ func (e *enqueuer) add(m *backup.Message) error {
 	}
 	if int64(len(content.Body)) > e.MaxMessageSize {
 		return fmt.Errorf("a message of %d bytes exceeds --max-message-size %d (the broker lowers that limit when it has too little memory: see serve --check)", len(content.Body), e.MaxMessageSize)
+	}
+	for _, c := range m.Copies {
+		if r := e.rooms[c.Queue]; r != nil {
+			r.used = [2]uint64{r.used[0] + 1, r.used[1] + uint64(len(content.Body))}
+			e.overfull = e.overfull || r.exceeded()
+		}
+	}
+	if e.overfull {
+		return nil
 	}
 	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
 		m.CutBCC() // A broker that runs version 0.2.0 would send the BCC routing keys to consumers.

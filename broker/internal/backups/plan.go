@@ -30,6 +30,7 @@ type plan struct {
 	// plan.existing maps the queues of the backup to their counterparts in the cluster.
 	existing map[*topology.Queue]*topology.Queue
 	kept     int
+	tighter  []*room
 	// conflicts describes the objects that exist but differ from the backup.
 	conflicts []string
 }
@@ -41,11 +42,15 @@ func (p *plan) err() error {
 	if len(p.conflicts) == 0 {
 		return nil
 	}
+	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", httpapi.ErrRefused, p.listConflicts())
+}
+
+func (p *plan) listConflicts() string {
 	text := strings.Join(p.conflicts[:min(len(p.conflicts), maxConflicts)], "; ")
 	if more := len(p.conflicts) - maxConflicts; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", httpapi.ErrRefused, text)
+	return text
 }
 
 func (p *plan) conflict(format string, args ...any) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -100,6 +101,30 @@ func TestPlanRestoresRules(t *testing.T) {
 		made := len(p.rules.limits) + len(p.rules.parameters) + len(p.rules.topics)
 		if made != r.new || p.kept != r.kept || len(p.conflicts) != r.conflicts {
 			t.Errorf("%s: the plan creates %d rules, keeps %d and has the conflicts %q; want %d created, %d kept and %d conflicts", r.what, made, p.kept, p.conflicts, r.new, r.kept, r.conflicts)
+		}
+	}
+}
+
+func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
+	state := func(revised bool) *topology.State {
+		ops, err := topology.AppendPutPolicy(nil, &topology.Policy{
+			Vhost: "/", Name: "p", Pattern: ".", ApplyTo: "all", Revised: revised,
+			Definition: map[string]any{"max-length": int64(3), "queue-leader-locator": "balanced"},
+		})
+		if err == nil {
+			ops, err = topology.AppendDeclareQueue(ops, &topology.Queue{ID: 1, Vhost: "/", Name: "q", Durable: true, Type: "classic"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return withUsers(t, ops)
+	}
+	r := &backup.Reader{Head: backup.Head{Messages: 10}, Topology: state(false)}
+	for revised, want := range map[bool]int{false: 0, true: 1} {
+		now := state(revised)
+		p := compare(r.Topology, now, "guest")
+		if err := p.findTighter(r, r.Topology, now); err != nil || len(p.conflicts) != want {
+			t.Errorf("revised = %v: the conflicts are %q (error %v), want %d", revised, p.conflicts, err, want)
 		}
 	}
 }

@@ -48,7 +48,13 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 		return done, err
 	}
 	var p *plan
-	s.Metadata.View(func(now *topology.State) { p = compare(wanted, now, o.By) })
+	s.Metadata.View(func(now *topology.State) {
+		p = compare(wanted, now, o.By)
+		err = p.findTighter(r, wanted, now)
+	})
+	if err != nil {
+		return done, err
+	}
 	if !o.Append && len(p.conflicts) == 0 {
 		if err := s.findMessages(ctx, p); err != nil {
 			return done, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -80,4 +81,27 @@ func TestARestoreFollowsAQueueToAnotherGroup(t *testing.T) {
 		got[i] = bt.Next(t, deliveries).MessageId
 	}
 	bt.ExpectMessages(t, "q", got, bt.Numbers(interruptedMessages))
+}
+
+func TestARestoreFailsIfATighterLimitWouldDropMessages(t *testing.T) {
+	t.Parallel()
+	from, _ := bt.StartBroker(t)
+	to, _ := bt.StartBroker(t)
+	bt.Request(t, from, bt.Guest, "PUT", "queues/%2f/q", `{"durable":true}`, 201)
+	bt.NewClient(t, from).PublishConfirmed("q", bt.Texts("aa bb cc")...)
+	single := bt.BackupOf(t, from, "")
+	bt.Request(t, from, bt.Guest, "PUT", "queues/%2f/other", `{"durable":true}`, 201)
+	bt.NewClient(t, from).PublishConfirmed("other", bt.Texts("dd")...)
+	both := bt.BackupOf(t, from, "")
+	limit := func(definition string, status int) {
+		bt.Request(t, to, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":".","definition":{`+definition+`}}`, status)
+	}
+	limit(`"max-length":2`, 201)
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", single, 409), "nothing was changed")
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", both, 503), "3 messages for it, but the policies here give it max-length 2")
+	limit(`"max-length-bytes":5`, 204)
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?vhost=%2f&queue=q", both, 503), "6 bytes for it")
+	limit(`"max-length":3,"max-length-bytes":6`, 204)
+	bt.RestoreTo(t, to, "", both, 200)
+	bt.NewClient(t, to).ExpectQueue("q", "aa bb cc")
 }
