@@ -10,10 +10,10 @@ type Policy struct {
 	Priority   int64          `json:"priority"`
 }
 
-// PolicyLoss tells how many ready messages a queue would drop at once if a policy changed.
+// PolicyLoss tells how many messages a queue without consumers would drop if a policy changed.
 type PolicyLoss struct {
 	Queue       string `json:"queue"`
-	Ready       uint64 `json:"messages_ready"`
+	Messages    uint64 `json:"messages"` // ready, delayed, or waiting for a retry
 	Dropped     uint64 `json:"dropped"`
 	Estimated   bool   `json:"estimated"`    // a byte limit decides, and the messages' sizes may differ
 	DeadLetters bool   `json:"dead_letters"` // the queue would have a dead-letter exchange

@@ -3,14 +3,12 @@ package management
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 func (s *Source) Policies() []topology.Policy { return read(s, (*topology.State).Policies) }
@@ -70,41 +68,23 @@ func (s *Source) PolicyLosses(p topology.Policy) (losses []httpapi.PolicyLoss, _
 	for _, q := range read(s, func(t *topology.State) []*topology.Queue { return t.Queues(p.Vhost) }) {
 		after := *q
 		attach(&after)
-		was, next := dropLimits(q), dropLimits(&after)
-		for i := range next {
-			if next[i] >= was[i] { // The queue obeys it already. It may seem too large, because its size includes the properties.
-				next[i] = noLimit
-			}
-		}
-		if min(next[0], next[1]) != noLimit {
+		// The queue obeys its other limits already. It may seem too large for them, because its size includes the properties.
+		if next, ok := queueargs.TighterLimits(q, &after); ok {
 			tighter, limits = append(tighter, &after), append(limits, next)
 		}
 	}
 	for i, q := range s.describe(tighter) {
-		byLength, byBytes := min(q.Ready, limits[i][0]), q.Ready
-		if q.BytesReady > limits[i][1] {
-			byBytes = uint64(float64(q.Ready) * float64(limits[i][1]) / float64(q.BytesReady))
+		waiting, bytes := q.Ready+q.Delayed, q.Bytes-min(q.BytesUnacked, q.Bytes) // The limits hit a delayed message when it is due.
+		byLength, byBytes := min(waiting, limits[i][0]), waiting
+		if bytes > limits[i][1] {
+			byBytes = uint64(float64(waiting) * float64(limits[i][1]) / float64(bytes))
 		}
-		if kept := min(byLength, byBytes); kept < q.Ready {
+		if kept := min(byLength, byBytes); kept < waiting {
 			_, _, _, deadLetters := queueargs.DeadLetterExchange(tighter[i])
 			losses = append(losses, httpapi.PolicyLoss{
-				Queue: q.Name, Ready: q.Ready, Dropped: q.Ready - kept, Estimated: byBytes < byLength, DeadLetters: deadLetters,
+				Queue: q.Name, Messages: waiting, Dropped: waiting - kept, Estimated: byBytes < byLength, DeadLetters: deadLetters,
 			})
 		}
 	}
 	return losses, nil
-}
-
-const noLimit = math.MaxUint64
-
-// dropLimits returns the length and the size in bytes above which a queue drops its oldest messages.
-func dropLimits(q *topology.Queue) [2]uint64 {
-	s, limits := queueargs.Settings(q), [2]uint64{noLimit, noLimit}
-	if s.LimitsLength && s.Overflow == queue.DropHead {
-		limits[0] = s.MaxLength
-	}
-	if s.LimitsBytes && s.Overflow == queue.DropHead {
-		limits[1] = s.MaxBytes
-	}
-	return limits
 }

@@ -2,6 +2,7 @@ package manage
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -112,6 +113,16 @@ func importDefinitions(c *cli.Context) error {
 	text, err := files.Await(c.Context, func() ([]byte, error) { return io.ReadAll(file) })
 	if err != nil {
 		return err
+	}
+	var listed struct{ Policies []policy }
+	_ = json.Unmarshal(text, &listed) // The broker says what is wrong with the file.
+	for _, p := range listed.Policies {
+		p.Vhost, p.ApplyTo = cmp.Or(c.String("vhost"), p.Vhost), cmp.Or(p.ApplyTo, "all")
+		if p.checkNames() == nil {
+			if _, err := warnOfLosses(c, &p); err != nil {
+				return err
+			}
+		}
 	}
 	path := definitionsPath(c) + "?report=true"
 	if c.Bool("skip-unsupported") {

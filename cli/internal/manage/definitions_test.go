@@ -39,3 +39,12 @@ func TestExportedDefinitionsImportIntoAnotherBroker(t *testing.T) {
 	clitest.Run(t, "", "definitions", "import", file+"x", "--api", to).Want(t, exit.NotFound)
 	clitest.Run(t, "", "definitions", "export", "--vhost", "none", "--api", to).Want(t, exit.NotFound, `there is no vhost "none"`)
 }
+
+func TestAnImportSaysHowManyMessagesItsPoliciesDrop(t *testing.T) {
+	t.Parallel()
+	amqpURL, api := clitest.StartBroker(t)
+	clitest.Shell{URL: amqpURL}.Run(t, "1\n2\n3\n", "publish", "--declare", "q").Want(t, exit.OK)
+	const file = `{"policies":[{"vhost":"/","name":"p","pattern":"q","definition":{"max-length":1}}]}`
+	clitest.Run(t, file, "definitions", "import", "-", "--api", api).
+		Want(t, exit.OK, `deletes 2 of the 3 messages in queue "q"`, "made or changed 1 definition")
+}

@@ -13,9 +13,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// confirmLosses says how many messages the queues drop when a policy is set. On a terminal it also
-// asks. A policy without a definition is one that the command deletes: a stricter one may then apply.
+// confirmLosses is warnOfLosses, but on a terminal it also asks.
 func confirmLosses(c *cli.Context, p *policy) error {
+	if warned, err := warnOfLosses(c, p); !warned {
+		return err
+	}
+	return confirm(c, "Go on? [y/N] ")
+}
+
+// warnOfLosses says how many messages the queues drop when a policy is set. A policy without a
+// definition is one that the command deletes: a stricter one may then apply.
+func warnOfLosses(c *cli.Context, p *policy) (warned bool, _ error) {
 	var losses []httpapi.PolicyLoss
 	asked := *p
 	if asked.Definition == nil {
@@ -27,14 +35,11 @@ func confirmLosses(c *cli.Context, p *policy) error {
 	if err != nil {
 		switch exit.Classify(err).Code {
 		case exit.Connect, exit.Interrupted:
-			return err
+			return false, err
 		case exit.NotFound, exit.Refused, exit.Usage: // The change itself reports these better. Release 0.3.0 lacks the route.
 		default:
 			ui.Say(c, "warning: cannot tell whether queues will drop messages: %v", err)
 		}
-	}
-	if len(losses) == 0 {
-		return nil
 	}
 	for _, loss := range losses {
 		verb := "deletes"
@@ -45,7 +50,7 @@ func confirmLosses(c *cli.Context, p *policy) error {
 			verb += " about"
 		}
 		ui.Say(c, "warning: the length limit %s %s of the %s in queue %q",
-			verb, ui.Thousands(loss.Dropped), ui.Plural(loss.Ready, "message"), loss.Queue)
+			verb, ui.Thousands(loss.Dropped), ui.Plural(loss.Messages, "message"), loss.Queue)
 	}
-	return confirm(c, "Go on? [y/N] ")
+	return len(losses) > 0, nil
 }
