@@ -52,6 +52,7 @@ import (
 //	    the op queue.Sweep
 //	    Policy.Revised (policy_revision.go)
 //	    the ops queue.EndDelays and queue.Dated
+//	    a migration's note "links", and the field links in its record
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,

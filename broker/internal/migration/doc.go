@@ -14,6 +14,9 @@
 //	            └─────────┘ └────────┴──────────┘
 //	         clients return       messages appear
 //
+// While the old broker runs links of its own, bridge leads straight to ready. The finish then takes the
+// links over (handover.go) before it drains.
+//
 // The way back takes the same steps with the two sides exchanged. steps.go holds the pure function
 // that chooses the step, and driver.go feeds that function.
 //

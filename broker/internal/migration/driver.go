@@ -22,6 +22,9 @@ type driver struct {
 	*session
 	metadata links.Metadata
 	fence    topology.MigrationFence
+	// upSince is when the handover last had a reason to wait for links. overlapping is set once it has started some.
+	upSince     time.Time
+	overlapping bool
 
 	// live holds what the status shows beyond the record.
 	live struct {
@@ -189,6 +192,8 @@ func (d *driver) follow(ctx context.Context, w *workers, lockingOut bool) error 
 func (d *driver) decide(ctx context.Context, r *record, watching *watch, v *survey, f facts) error {
 	next, waiting := r.position, ""
 	switch {
+	case r.Step == httpapi.StepFinish && r.Links:
+		return d.handOver(ctx, r, v)
 	case r.bridgesMessages():
 		next, waiting = watching.next(r.position, f, d.timing.Quiet)
 	case r.Step == httpapi.StepFinish:

@@ -52,10 +52,12 @@ func (d *driver) cleanUp(ctx context.Context, r *record) error {
 		} else if err != nil {
 			remarks = append(remarks, "the shovels and federation links were not made: "+err.Error())
 		}
+		remarks = append(remarks, d.leftAtUpstreams(ctx)...)
 	}
 	if r.locksOut() {
-		if clients, _, _ := d.clients(ctx, false); len(clients) > 0 { // An unknown number is no reason to stay.
-			remarks = append(remarks, clientsRemain(len(clients), false)+", and their messages stay there")
+		v := &survey{mode: r.mode()}
+		if v.readClients(ctx, d.session); len(v.clients) > 0 { // An unknown number is no reason to stay.
+			remarks = append(remarks, clientsRemain(len(v.clients), false)+", and their messages stay there")
 		}
 	}
 	if ctx.Err() != nil {
@@ -98,13 +100,18 @@ func (d *driver) close(ctx context.Context, r *record) error {
 	return commit(ctx, d.metadata, appendValues(topology.AppendSwapMigration(nil, d.fence, r.stored.Value, encode(r), ""), d.fence, notes))
 }
 
-// cancel undoes the lock-out, removes the helper objects if it can, and forgets the migration. Only a
-// repeated request may leave the old broker locked.
+// cancel undoes the lock-out and the handover, removes the helper objects if it can, and forgets the
+// migration. Only a repeated request may leave the old broker locked, or without its links.
 func (d *driver) cancel(ctx context.Context, r *record) error {
 	if err := d.unlock(ctx, func(string) bool { return true }); err != nil && !r.Forced {
 		return fmt.Errorf("the old broker may still refuse its clients: cancel again to leave it so. The cause: %w", err)
 	} else if err != nil {
 		d.logger.Warn("the cancelled migration may leave the old broker locked", "err", err)
+	}
+	if err := d.giveLinksBack(ctx, r.Forced); err != nil && !r.Forced {
+		return fmt.Errorf("the old broker does not run its links again yet: cancel again to keep them in this cluster. The cause: %w", err)
+	} else if err != nil {
+		d.logger.Warn("the cancelled migration leaves the old broker's shovels and federation links in this cluster", "err", err)
 	}
 	d.show("the helper objects are being removed", "")
 	limited, cancel := context.WithTimeout(ctx, removeTimeout)

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // This file closes the old broker to clients, and opens it again. The lock-out is the limit
@@ -24,7 +23,7 @@ const limitsNote = "limits"
 // alone does not, because the messages are still there.
 func (r *record) locksOut() bool { return !r.Back && r.bridgesMessages() }
 
-func (r *record) isLockingOut() bool { return r.Step == httpapi.StepFinish && r.locksOut() }
+func (r *record) isLockingOut() bool { return r.mode().last && r.locksOut() }
 
 func (s *session) limitKind() string {
 	if len(s.source.Vhosts) > 0 {

@@ -214,6 +214,9 @@ func (m *Service) Request(ctx context.Context, user, request string, force bool)
 		if err != nil {
 			return refused("%w", err)
 		}
+		if next.Step == httpapi.StepFinish && now.Step != next.Step { // A link may be down just now, so always look for links.
+			next.Links = now.locksOut() && m.config.Copier.Metadata.FormatLevel() >= handoverLevel
+		}
 		now.moveTo(next)
 		return nil
 	})
@@ -227,8 +230,8 @@ func (m *Service) checkFinish(ctx context.Context, user string, r *record) error
 		return err
 	}
 	defer s.old.Close()
+	v := &survey{mode: r.mode()}
 	if !r.Back && s.old.HasAPI() {
-		v := &survey{}
 		if v.readNodes(ctx, s.old); v.down == "" {
 			if err := v.readOld(ctx, s.old); err != nil {
 				return refused("the queues of the old broker are unknown: %w", err)
@@ -238,19 +241,23 @@ func (m *Service) checkFinish(ctx context.Context, user string, r *record) error
 			return refused("%s. A forced finish leaves those messages behind", v.down)
 		}
 	}
-	switch clients, known, err := s.clients(ctx, r.Back); {
-	case err != nil:
-		return refused("the clients of %s are unknown: %w", leavingSide(r.Back), err)
+	v.readClients(ctx, s)
+	switch clients := v.clients; {
+	case v.err != nil:
+		return refused("the clients of %s are unknown: %w", leavingSide(r.Back), v.err)
 	case len(clients) > 0 && !r.Back && !slices.ContainsFunc(clients, func(c httpapi.MigrationClient) bool { return c.Address != "" }):
-		return refused("the old broker still runs shovels or federation links of its own: " +
-			"request the drain, force the finish once the migration is ready, and then delete them there at once")
+		return refused("%w", errOwnLinks)
 	case len(clients) > 0:
 		first := clients[0]
 		return refused("%s, such as %s (%s): move them first, or force the finish", clientsRemain(len(clients), r.Back), cmp.Or(first.Name, first.User), first.Address)
-	case !known && !r.DrainRequested && r.bridgesMessages():
+	case !v.hasClients && !r.DrainRequested && r.bridgesMessages():
 		return refused("the clients of %s are unknown: request the drain when they have moved, or force the finish", leavingSide(r.Back))
 	case r.Step == httpapi.StepBridge && r.locksOut(): // RabbitMQ lists a new connection only after several seconds.
 		return refused("the old broker must stay without clients for %v: wait for the drain, or request it", s.timing.Quiet)
+	case r.Links || v.links:
+		if err := s.checkHandover(ctx); err != nil {
+			return refused("%w", err)
+		}
 	}
 	return nil
 }

@@ -30,6 +30,8 @@ type mode struct {
 	back bool
 	// drain is set if all messages go to the side that stays, without waiting for demand.
 	drain bool
+	// last is set during the last drain, in which the old broker's links count as clients.
+	last bool
 }
 
 // session holds what the parts of a migration share during one attempt. Its methods are safe from any

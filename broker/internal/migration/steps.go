@@ -28,10 +28,14 @@ type position struct {
 	// Forced makes the step finish ignore clients, and the messages that no bridge can take. It makes the
 	// step cancel go on although the old broker stays locked.
 	Forced bool `json:"forced,omitempty"`
+	// Links is set while the old broker runs links that the finish will take over. See handover.go.
+	Links bool `json:"links,omitempty"`
 }
 
 func (p position) mode() mode {
-	return mode{back: p.Back, drain: p.Step != httpapi.StepMake && p.Step != httpapi.StepBridge}
+	// A drain would starve the old broker's shovels for as long as the migration waits for the finish.
+	bridges := p.Step == httpapi.StepMake || p.Step == httpapi.StepBridge || p.Step == httpapi.StepReady && p.Links && !p.DrainRequested
+	return mode{back: p.Back, drain: !bridges, last: p.Step == httpapi.StepFinish && !p.Links}
 }
 
 // isEnding reports whether the migration has passed the point from which it can turn back.
@@ -75,7 +79,8 @@ func (p position) after(request string, force bool) (position, error) {
 
 // facts describes the leaving side. Each time is the start of a reading.
 type facts struct {
-	clients  int // or unknownClients
+	clients  int  // or unknownClients
+	links    bool // the side runs links that the finish will take over; they don't count as clients
 	surveyed time.Time
 	// counted is the time of the oldest count of messages. It is zero if a count is unknown.
 	counted time.Time
@@ -108,6 +113,9 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 	} else if w.quietSince.IsZero() {
 		w.quietSince = f.surveyed
 	}
+	if f.clients != unknownClients {
+		p.Links = f.links
+	}
 	switch {
 	case p.Step == httpapi.StepFinish:
 		return w.nextInFinish(p, f, quiet)
@@ -120,6 +128,10 @@ func (w *watch) next(p position, f facts, quiet time.Duration) (next position, w
 		return p, "the clients of " + leavingSide(p.Back) + " are unknown: request the drain when they have moved"
 	case p.Step == httpapi.StepBridge && f.surveyed.Sub(w.quietSince) < quiet:
 		return p, fmt.Sprintf("%s must stay without clients for %v", leavingSide(p.Back), quiet)
+	}
+	if p.Links && f.clients == 0 {
+		p.Step = httpapi.StepReady
+		return p, "the old broker runs shovels or federation links: the finish takes them over, and then drains it"
 	}
 	if p.Step == httpapi.StepBridge {
 		p.Step = httpapi.StepDrain

@@ -13,7 +13,7 @@ func TestStepsFollowTheLeavingSide(t *testing.T) {
 	const quiet = 10 * time.Second
 	// Each letter is one reading, 5 s after the one before: c has clients, m has messages, p has passed
 	// messages, s has messages that no bridge can take, ? has unknown clients, u has unknown counts, o
-	// repeats the old reading, k has a consumer, l has counts from before the survey, and a dot is empty.
+	// repeats the old reading, k has a consumer, l has counts from before the survey, = has busy links, and a dot is empty.
 	for name, c := range map[string]struct {
 		from           position
 		readings, want string
@@ -27,6 +27,7 @@ func TestStepsFollowTheLeavingSide(t *testing.T) {
 		"unknown counts prove nothing":       {position{Step: "drain"}, "..u...", "compare compare compare compare compare ready"},
 		"one reading counts once":            {position{Step: "drain"}, ".ooo", "compare compare compare compare"},
 		"a requested drain ignores clients":  {position{Step: "bridge", DrainRequested: true}, "c?cc", "drain compare compare ready"},
+		"links lead past the drain":          {position{Step: "bridge"}, "c====c", "bridge bridge bridge ready ready bridge"},
 		"the last drain waits":               {position{Step: "finish"}, "ms.c...", "finish finish finish finish finish finish finishcleanup"},
 		"the last drain waits for consumers": {position{Step: "finish"}, "kkk...", "finish finish finish finish finish finishcleanup"},
 		"the last drain needs new counts":    {position{Step: "finish"}, "cl...", "finish finish finish finish finishcleanup"},
@@ -49,6 +50,8 @@ func TestStepsFollowTheLeavingSide(t *testing.T) {
 				f.movable, f.remaining = "messages", "messages"
 			case 's':
 				f.remaining = "messages"
+			case '=':
+				f.links, f.remaining = true, "messages"
 			case 'u':
 				f.counted, f.uncounted = time.Time{}, "unknown"
 			case 'k':

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // survey is one reading of the leaving side's management API. It shows what the bridges can't see.
@@ -22,6 +23,8 @@ type survey struct {
 	clients []httpapi.MigrationClient
 	// hasClients is false if the side does not list its connections.
 	hasClients bool
+	// links is set if the old broker runs links that the finish will take over.
+	links bool
 	// vhosts lists the selected vhosts of the old broker.
 	vhosts []string
 	// nodesDown names the old broker's nodes that are down.
@@ -48,8 +51,7 @@ func (k queueKey) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'
 
 func (s *session) survey(ctx context.Context, m mode) *survey {
 	v := &survey{mode: m, began: time.Now()}
-	v.clients, v.hasClients, v.err = s.clients(ctx, m.back)
-	if v.err == nil && !m.back {
+	if v.readClients(ctx, s); v.err == nil && !m.back {
 		v.readNodes(ctx, s.old)
 		v.vhosts, v.err = s.old.Vhosts(ctx)
 	}
@@ -63,29 +65,53 @@ func (s *session) survey(ctx context.Context, m mode) *survey {
 	return v
 }
 
-// clients returns the connections of the leaving side, without the migration's own.
-func (s *session) clients(ctx context.Context, back bool) (clients []httpapi.MigrationClient, known bool, err error) {
-	if back {
+// readClients reads the connections of the leaving side, without the migration's own.
+func (v *survey) readClients(ctx context.Context, s *session) {
+	if v.mode.back {
 		var all []httpapi.Connection
-		_, err = s.callHere(ctx, http.MethodGet, "connections?columns=vhost,user,user_provided_name,peer_host", nil, &all)
+		_, v.err = s.callHere(ctx, http.MethodGet, "connections?columns=vhost,user,user_provided_name,peer_host", nil, &all)
 		for _, c := range all {
 			if slices.Contains(s.vhosts, c.Vhost) && !strings.HasPrefix(c.UserName, links.MigrationConnection) {
-				clients = append(clients, httpapi.MigrationClient{Name: c.UserName, User: c.User, Vhost: c.Vhost, Address: c.PeerHost})
+				v.clients = append(v.clients, httpapi.MigrationClient{Name: c.UserName, User: c.User, Vhost: c.Vhost, Address: c.PeerHost})
 			}
 		}
-		return clients, err == nil, err
+		v.hasClients = v.err == nil
+		return
 	}
 	all, err := s.old.Connections(ctx)
 	if errors.Is(err, oldbroker.ErrUnavailable) {
-		return nil, false, nil
+		return
 	}
 	if s.counts == nil && slices.ContainsFunc(all, func(c oldbroker.Connection) bool { return c.Bare }) {
-		return s.clientsOfLink(ctx)
+		v.clients, v.hasClients, v.err = s.clientsOfLink(ctx)
+		return
 	}
-	for _, c := range s.own.others(all) {
-		clients = append(clients, httpapi.MigrationClient{Name: c.ClientName, User: c.User, Vhost: c.Vhost, Address: c.Host})
+	if all = s.own.others(all); err == nil && !v.mode.last {
+		all, v.links = s.withoutLinks(ctx, all)
 	}
-	return clients, err == nil, err
+	for _, c := range all {
+		v.clients = append(v.clients, httpapi.MigrationClient{Name: c.ClientName, User: c.User, Vhost: c.Vhost, Address: c.Host})
+	}
+	v.hasClients, v.err = err == nil, err
+}
+
+// withoutLinks removes the connections of the links that the finish will take over, and reports whether
+// such links run. A shovel with the protocol local has no connection.
+func (s *session) withoutLinks(ctx context.Context, all []oldbroker.Connection) (clients []oldbroker.Connection, found bool) {
+	if takes, _ := s.takesLinks(ctx); !takes { // After an error, the links count as clients.
+		return all, false
+	}
+	shovels, _ := s.old.RunningLinks(ctx, topology.ShovelComponent) // Their internal connections show them too.
+	names := make(map[string]bool)
+	for shovel := range shovels {
+		if shovel.Vhost == "" { // The API can't stop a shovel of the configuration file.
+			return all, false
+		} else if slices.Contains(s.vhosts, shovel.Vhost) {
+			names["Shovel "+shovel.Name] = true
+		}
+	}
+	clients = slices.DeleteFunc(all, func(c oldbroker.Connection) bool { return c.Internal || names[c.ClientName] })
+	return clients, len(names) > 0 || len(clients) < len(all)
 }
 
 // clientsOfLink returns the clients that the link has last seen. A request needs them if the old broker
@@ -161,7 +187,7 @@ func (v *survey) clientCount() int {
 
 // factsOf combines a survey with the figures of the bridges. It is a pure function.
 func factsOf(v *survey, queues []httpapi.MigrationQueue, complete bool) facts {
-	f := facts{clients: v.clientCount(), surveyed: v.began, counted: v.began, remaining: v.down}
+	f := facts{clients: v.clientCount(), links: v.links, surveyed: v.began, counted: v.began, remaining: v.down}
 	if v.err != nil {
 		f.uncounted = leavingSide(v.mode.back) + " does not answer"
 	} else if !complete {

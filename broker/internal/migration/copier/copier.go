@@ -3,6 +3,7 @@
 //   - [Copier.Preview] says what a migration would create, and changes nothing.
 //   - [Copier.Make] adapts the old broker's definitions (adapt.go), and imports them.
 //   - [Copier.Sync] copies what was added on either side since then (sync.go).
+//   - [Copier.StartOverlap] starts the links that both sides must run for a moment (handover.go).
 //   - [Copier.MakeLinks] imports the shovels and federation settings that Make has held back (links.go).
 //
 // Every call can be repeated. No call deletes a queue or an exchange on either side.
@@ -36,6 +37,8 @@ type Config struct {
 	Read func(context.Context) (Export, error)
 	// RunningLinks returns the old broker's running links of a component, or nil if they are unknown.
 	RunningLinks func(ctx context.Context, component string) (map[httpapi.QueueName]bool, error)
+	// Handover is empty before the finish has stored one.
+	Handover Handover
 	// Parse is admin.ReadDefinitionsLeniently. Only package broker may import that package.
 	Parse func([]byte) (*definitions.File, error)
 	// Dial connects to a vhost of the old broker. If Dial is nil, nothing is copied to the old broker.
@@ -125,6 +128,7 @@ func (c *Copier) read(ctx context.Context) (*adapted, error) {
 		return nil, fmt.Errorf("%w: the definitions of the old broker: %w", httpapi.ErrInvalid, err)
 	}
 	old := adapt(file, c.config.Vhosts)
+	old.addStopped(c.config.Handover)
 	if export.VoidIsText {
 		old.restoreVoids()
 	}

@@ -19,11 +19,13 @@ func (c *Copier) differences(old *adapted, there, here inventory) (list []httpap
 	add := func(o object, reason string) {
 		list = append(list, httpapi.LeftOut{Kind: o.kind, Vhost: o.vhost, Name: o.name, Reason: reason})
 	}
+	federating := inventoryOf(old.links)
 	for o, mine := range here {
 		was, remembered := c.known[o.fingerprint()]
 		b, isBinding := mine.(*topology.Binding)
 		x, _ := mine.(*topology.Exchange)
 		switch {
+		case federating[o] != nil && differenceOf(federating[o], mine) == "": // The finish has added the federation settings.
 		case there[o] != nil:
 			if reason := differenceOf(there[o], mine); reason != "" {
 				add(o, reason)

@@ -17,34 +17,59 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// heldLink is a shovel or a federation upstream of the old broker.
+// Link is a shovel or a federation upstream of the old broker.
 //
 // An export does not say who has stored a link, and here the link would get the rights of the migration's
 // administrator. So it starts only if it has shown at the old broker that it may do its work.
-type heldLink struct {
+type Link struct {
 	topology.Parameter
+	Stopped string // why the link arrives stopped, or ""
+	Idle    bool   // the link is known not to run at the old broker
+	WasHere bool   // this cluster had a link of that name before the handover
+
 	ends      string // describes the ends, without secrets
 	runsThere bool
-	stopped   string // why the link arrives stopped, or ""
 }
 
-func (l *heldLink) leftOut(fate string) httpapi.LeftOut {
+// String names the link like this: "shovel 'out' in vhost '/'".
+func (l Link) String() string {
+	return fmt.Sprintf("%s '%s' in vhost '%s'", l.Component, l.Name, l.Vhost)
+}
+
+// Overlaps reports whether the link must start here before it stops at the old broker. That holds for a
+// link that may read an exchange, because an exchange keeps no messages.
+func (l Link) Overlaps() bool {
+	return l.Component == topology.UpstreamComponent || gjson.Get(l.Value, "src-exchange").Exists()
+}
+
+// Stays reports whether the finish leaves the link at the old broker.
+func (l Link) Stays() bool { return l.Overlaps() && l.Stopped != "" }
+
+// URIs returns the URIs of an upstream.
+func (l Link) URIs() (uris []string) {
+	for _, uri := range gjson.Get(l.Value, "uri").Array() {
+		uris = append(uris, uri.Str)
+	}
+	return uris
+}
+
+func (l Link) leftOut(fate string) httpapi.LeftOut {
 	return httpapi.LeftOut{Kind: l.Component, Vhost: l.Vhost, Name: l.Name, Reason: l.ends + "; " + fate}
 }
 
 // fate says what the finish does with the link.
-func (l *heldLink) fate(owner string) httpapi.LeftOut {
-	if l.stopped != "" {
-		return l.leftOut("it arrives stopped and without an owner, because " + l.stopped + ": check it, and restart it as an administrator")
+func (l Link) fate(owner string) httpapi.LeftOut {
+	if l.Stopped != "" {
+		return l.leftOut("it arrives stopped and without an owner, because " + l.Stopped + ": check it, and restart it as an administrator")
 	}
 	return l.leftOut(fmt.Sprintf("it starts at the finish, with the rights of '%s'", owner))
 }
 
 // judgeLinks decides which shovels and upstreams may start.
-func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []heldLink, err error) {
+func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err error) {
 	running := make(map[string]map[httpapi.QueueName]bool)
 	for _, one := range old.links.Parameters {
-		l := heldLink{Parameter: one.Is}
+		l := Link{Parameter: one.Is}
 		if l.Component != topology.ShovelComponent && l.Component != topology.UpstreamComponent {
 			continue // A set runs only those upstreams that have an owner.
 		}
@@ -54,14 +79,18 @@ func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []heldLink,
 			}
 		}
 		l.runsThere = running[l.Component][httpapi.QueueName{Vhost: l.Vhost, Name: l.Name}]
+		l.Idle = !l.runsThere && running[l.Component] != nil
+		judged := slices.IndexFunc(c.config.Handover.Links, func(other Link) bool { return other.Key() == l.Key() && !other.Stays() })
 		var leaves bool
 		switch l.ends, leaves = endsOf(l.Parameter); {
+		case judged >= 0:
+			l.Stopped = c.config.Handover.Links[judged].Stopped
 		case leaves:
-			l.stopped = "it reaches into another vhost"
+			l.Stopped = "it reaches into another vhost"
 		case running[l.Component] == nil:
-			l.stopped = "the old broker does not tell whether it runs there"
+			l.Stopped = "the old broker does not tell whether it runs there"
 		case !l.runsThere:
-			l.stopped = "it does not run at the old broker"
+			l.Stopped = "it does not run at the old broker"
 		}
 		list = append(list, l)
 	}
@@ -111,14 +140,13 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []httpapi.LeftOut, warn
 	}
 	c.load()
 	old.links.LeftOut = c.differences(old, inventoryOf(old.file), c.here())
-	var here map[topology.Key]topology.Parameter
-	c.config.Metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters()) })
+	here := c.parameters()
 	var unowned []topology.Parameter
 	for _, l := range held {
 		if l.runsThere {
 			warnings = append(warnings, l.leftOut("the old broker still runs it, and keeps the messages that it brings there: delete it there now").String())
 		}
-		if l.stopped == "" {
+		if l.Stopped == "" {
 			continue
 		}
 		drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool { return p.Key() == l.Key() })
@@ -134,9 +162,13 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []httpapi.LeftOut, warn
 	if len(unowned) > 0 {
 		warnings = slices.Insert(warnings, 0, "some shovels or upstreams have arrived stopped: the list of what was left out names them")
 	}
-	if name := old.name; name.Value != "" && here[name.Key()].Value == "" {
+	name, replaces := old.name, ""
+	if h := c.config.Handover; h.Interim != "" {
+		name, replaces = nameParameter(h.Name), nameParameter(h.Interim).Value
+	}
+	if name.Value != "" && here[name.Key()].Value == replaces {
 		// An upstream names its queue after this name. Two clusters with one name would share that queue's messages.
-		if slices.ContainsFunc(held, func(l heldLink) bool { return l.runsThere && l.Component == topology.UpstreamComponent }) {
+		if slices.ContainsFunc(held, func(l Link) bool { return l.runsThere && l.Component == topology.UpstreamComponent }) {
 			warnings = slices.Insert(warnings, 0, "once the old broker's federation has stopped, take over its name and its queues at the upstreams: "+
 				"mirrormq rabbitmqctl set_cluster_name "+name.Value)
 		} else {

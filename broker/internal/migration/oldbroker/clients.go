@@ -51,7 +51,8 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 			ClientName: cmp.Or(object.Get("client_properties.connection_name").Str, object.Get("user_provided_name").Str),
 			Host:       object.Get("peer_host").Str, Protocol: object.Get("protocol").Str, Mechanism: object.Get("auth_mechanism").Str,
 		}
-		if one.Internal = object.Get("type").Str == "direct" && !strings.Contains(one.Protocol, "MQTT") && !strings.Contains(one.Protocol, "STOMP"); one.Internal {
+		isDirect := object.Get("type").Str == "direct" || strings.Contains(one.Host, " ") // MirrorMQ shows a link's name as its host.
+		if one.Internal = isDirect && !strings.Contains(one.Protocol, "MQTT") && !strings.Contains(one.Protocol, "STOMP"); one.Internal {
 			one.Host = ""
 		}
 		if one.Bare = !object.Get("type").Exists() && one.Host == "" && one.ClientName == ""; one.Bare {

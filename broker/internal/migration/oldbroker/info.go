@@ -54,6 +54,12 @@ func (c *Client) whoami(ctx context.Context) (*account, error) {
 	return me, nil
 }
 
+// IsAdministrator reports whether the user of the management API has the tag administrator.
+func (c *Client) IsAdministrator(ctx context.Context) (bool, error) {
+	me, err := c.whoami(ctx)
+	return err == nil && me.isAdministrator(), err
+}
+
 // Identify returns the old broker's product, version and name. It asks the management API if the client
 // has one, and else connects over AMQP.
 func (c *Client) Identify(ctx context.Context) (httpapi.OldBroker, error) {

@@ -44,6 +44,7 @@ type survey struct {
 	// uriVhost is the vhost that the first AMQP URI names, or "".
 	uriVhost string
 
+	names          []string // see ClusterNames
 	greeting       greeting // nil if no AMQP connection succeeded
 	amqpFailure    error    // why the old broker refused AMQP altogether
 	refusedVhosts  []string // refused over AMQP
@@ -148,10 +149,13 @@ func (c *Client) readableVhosts(ctx context.Context, s *survey) (readable []stri
 	return readable, nil
 }
 
-// surveyClients reads the connections and their limits, as far as the user may.
+// surveyClients reads the cluster's names, the connections and their limits, as far as the user may.
 func (c *Client) surveyClients(ctx context.Context, s *survey) (err error) {
 	if !c.HasAPI() {
 		return nil
+	}
+	if s.names, err = c.ClusterNames(ctx); err != nil {
+		return err
 	}
 	s.clients, err = c.Connections(ctx)
 	if s.knowsClients = err == nil; isFailure(err) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/tidwall/gjson"
 
@@ -35,6 +36,39 @@ func (c *Client) Nodes(ctx context.Context) (all, down []string, err error) {
 	return all, distinct(down), nil
 }
 
+// at returns a client that asks only one address of the management API.
+func (c *Client) at(api int) *Client {
+	one := c.only(c.config.Vhosts)
+	one.apis = c.apis[api : api+1]
+	one.preferred.Store(0)
+	return one
+}
+
+// ClusterNames returns the names under which the old cluster may appear. If nobody has set a name, each
+// node of RabbitMQ 4.2 uses its own, with its full host name. The names of the nodes that no address of
+// the API leads to are guesses.
+func (c *Client) ClusterNames(ctx context.Context) (names []string, err error) {
+	overview, err := c.get(ctx, "overview", nil)
+	name, node := overview.Get("cluster_name").Str, overview.Get("node").Str
+	id, host, _ := strings.Cut(name, "@")
+	if err != nil || !strings.HasPrefix(node, id+"@") {
+		return []string{name}, err
+	}
+	nodes, _, err := c.Nodes(ctx)
+	for _, other := range nodes {
+		otherID, _, _ := strings.Cut(other, "@")
+		if names = append(names, other, otherID+"@"+host); strings.HasPrefix(name, node) {
+			names = append(names, other+name[len(node):]) // The rest is the domain.
+		}
+	}
+	for i := range c.apis {
+		if overview, err := c.at(i).get(ctx, "overview", nil); err == nil {
+			names = append(names, overview.Get("cluster_name").Str)
+		}
+	}
+	return distinct(append(names, name)), err
+}
+
 // DelayedOnAllNodes is like Exchanges, but adds up the delayed messages of all nodes. RabbitMQ's plugin
 // keeps a message on the node that received it, and each node's API counts only its own. The result
 // unasked names the nodes that no address of the API leads to. It is empty if the plugin is not in use.
@@ -49,9 +83,7 @@ func (c *Client) DelayedOnAllNodes(ctx context.Context) (exchanges []Exchange, u
 	}
 	asked, sums := make(map[string]bool), make(map[httpapi.QueueName]uint64)
 	for i, api := range c.apis {
-		one := c.only(c.config.Vhosts)
-		one.apis = c.apis[i : i+1]
-		one.preferred.Store(0)
+		one := c.at(i)
 		overview, err := one.get(ctx, "overview", nil)
 		node := cmp.Or(overview.Get("node").Str, api.base)
 		if err != nil || asked[node] {

@@ -25,7 +25,7 @@ func (s *survey) checkAccess(f *findings) {
 	}
 	f.about(s.refusedVhosts, blocker, "vhost-access", fmt.Sprintf("The old broker refuses the user '%s' access to these vhosts.", s.user),
 		"Give the user all permissions there, and check the connection limits. Or select other vhosts with --vhost.")
-	if name := s.greeting.text("cluster_name"); name != "" && s.old.ClusterName != "" && name != s.old.ClusterName {
+	if name := s.greeting.text("cluster_name"); name != "" && s.names != nil && s.old.ClusterName != "" && !slices.Contains(s.names, name) {
 		f.add(blocker, "two-brokers", fmt.Sprintf("The AMQP URI leads to the cluster '%s', but the management API belongs to '%s'.", name, s.old.ClusterName),
 			"Give the management API of the same cluster with --from-api.")
 	}
@@ -140,8 +140,9 @@ func (s *survey) checkClients(f *findings) {
 		"Give each client a user of its own before it moves, or start the brokers with --remote-guest.")
 	f.about(distinct(unknown), leftOut, "external-users", "The old broker stores no password for these users. They may come from LDAP or OAuth.",
 		"Create them in this cluster with passwords of their own, before their clients move.")
-	f.about(distinct(internal), note, "internal-clients", "The old broker's own shovels and federation links count as clients, so the drain doesn't begin by itself.",
-		"Use --drain once all other clients have moved.")
+	f.about(distinct(internal), note, "internal-clients",
+		"The old broker's own shovels and federation links keep it busy, so the drain waits for the finish.",
+		"To stop them there, the finish needs the tag administrator. Without it, use --drain once all other clients have moved.")
 }
 
 // checkVersion reports how the old broker's version or service affects the migration.

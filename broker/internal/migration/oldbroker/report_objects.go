@@ -46,8 +46,10 @@ func (s *survey) checkDefinitions(f *findings) {
 	for _, one := range s.preview.HeldBack {
 		held = append(held, one.Kind+" "+s.label(httpapi.QueueName{Vhost: one.Vhost, Name: one.Name})+": "+one.Reason)
 	}
-	f.about(held, warning, "links", "These shovels and federation settings come at the finish. The finish does not stop them at the old broker.",
-		"Check that this cluster can reach their URIs, and that no URI names the old broker. Delete them there right after the finish.")
+	f.about(held, warning, "links", "These shovels and federation settings come at the finish, which stops them there if it can. "+
+		"A link that reads an exchange runs on both sides for some seconds, and its messages then arrive twice.",
+		"Check that this cluster can reach their URIs, and that no URI names the old broker. "+
+			"After the finish, delete any queue 'federation: …' that the old broker has left at an upstream.")
 }
 
 // checkExchanges reports the state that plugins keep outside of queues. AMQP can't read that state.

@@ -155,3 +155,28 @@ func TestReportNamesTheGuestsFromOtherHosts(t *testing.T) {
 	})).report()
 	expectFindings(t, report, "warning remote-guest: guest (172.17.0.3)", "note version")
 }
+
+func TestReportComparesTheEffectivePolicies(t *testing.T) {
+	s := surveyOf(t, played("4.2.5", answers{"queues": `[
+		{"vhost":"/","name":"same","messages_ready":0,"effective_policy_definition":{"max-length":5,"ha-mode":"all"}},
+		{"vhost":"/","name":"skipped","messages_ready":0,"effective_policy_definition":[]},{"vhost":"/","name":"silent","messages_ready":0}]`}))
+	s.preview.Policies = map[string][]topology.Policy{"/": {
+		{Name: "p", Pattern: "^s", ApplyTo: "all", Definition: map[string]any{"max-length": int64(9)}},
+		{Name: "cap", Operator: true, Pattern: "^same$", ApplyTo: "queues", Definition: map[string]any{"max-length": int64(5)}},
+	}}
+	expectFindings(t, s.report(), "unread effective-policies: silent",
+		"warning effective-policies: skipped: max-length is not set there, and 9 here", "note version")
+}
+
+func TestEachNodeOfAClusterWithoutANameIsTheSameBroker(t *testing.T) {
+	s := surveyOf(t, played("4.2.5", answers{
+		"overview": `{"rabbitmq_version":"4.2.5","node":"rabbit@mq1","cluster_name":"rabbit@mq1.example"}`,
+		"nodes":    `[{"name":"rabbit@mq1"},{"name":"rabbit@mq2"},{"name":"second@mq1"}]`,
+	}))
+	for name, want := range map[string]bool{"rabbit@mq2.example": false, "second@mq1.example": false, "rabbit@mq3.example": true, "east": true} {
+		s.greeting = greeting{"cluster_name": name}
+		if report := s.report(); report.Has(blocker) != want {
+			t.Errorf("AMQP leads to %s, and the report has a blocker: %v; want %v", name, !want, want)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package migration
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+// addLinks lets the old broker, named east, shovel the queue "in" and federate the exchange "news" from a
+// partner. Both lead to the queue "all".
+func (s *sides) addLinks() (partner *broker.Broker) {
+	partner, _ = bt.StartBroker(s.t, func(c *broker.Config) { c.Name, c.Groups = "partner", 1 })
+	bt.Request(s.t, s.old, bt.Guest, "POST", "definitions", fmt.Sprintf(`{"global_parameters":[{"name":"cluster_name","value":"east"}],
+		"queues":[{"vhost":"/","name":"all","durable":true}],"exchanges":[{"vhost":"/","name":"news","type":"fanout","durable":true}],
+		"bindings":[{"vhost":"/","source":"news","destination":"all","destination_type":"queue"}],
+		"policies":[{"vhost":"/","name":"p","pattern":"^news$","definition":{"federation-upstream":"far","max-length":9}}],
+		"parameters":[{"vhost":"/","component":"federation-upstream","name":"far","value":{"uri":%q}},
+		{"vhost":"/","component":"shovel","name":"in","value":{"src-uri":%[1]q,"src-queue":"in","dest-uri":"amqp://","dest-queue":"all"}}]}`,
+		"amqp://guest:guest@"+partner.AMQPAddr().String()), 200, 204)
+	awaitLinks(s.t, s.old, "news running, in running")
+	return partner
+}
+
+func awaitLinks(t *testing.T, b *broker.Broker, want string) {
+	t.Helper()
+	wait.Until(t, "the links "+want, func() error {
+		var got []string
+		for _, l := range bt.Get[[]httpapi.Link](t, b, "links") {
+			if l.Kind != httpapi.LinkMigration {
+				got = append(got, l.Name+" "+l.State)
+			}
+		}
+		if strings.Join(got, ", ") != want {
+			return fmt.Errorf("the links are %q", got)
+		}
+		return nil
+	})
+}
+
+func TestLinksRunOnTheSideThatStays(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"finish", "cancel"} {
+		t.Run(end, func(t *testing.T) {
+			t.Parallel()
+			var data string
+			s := startSides(t, func(c *broker.Config) { data = c.Data })
+			partner := s.addLinks()
+			var late *amqp091.Connection // This client holds the finish up after the handover.
+			s.finishWith(func() { late = bt.Dial(t, s.old.AMQPAddr().String()) })
+			awaitLinks(t, s.old, "")
+			awaitLinks(t, s.here, "news running")
+			bt.StopBroker(t, s.here)
+			s.here, _ = bt.StartBroker(t, func(c *broker.Config) { c.Data, c.Groups = data, 1 })
+
+			stays, leaves := s.old, s.here
+			if end == "cancel" {
+				bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 202, 204)
+			} else {
+				stays, leaves = leaves, stays
+				bt.Must(t, late.Close())
+				if done := s.awaitStep(httpapi.StepDone); len(done.LeftOut) > 0 || strings.Contains(fmt.Sprint(done.Warnings), "still") {
+					t.Errorf("the finish leaves out %q, and warns of %q; want a clean end", done.LeftOut, done.Warnings)
+				}
+			}
+			awaitLinks(t, stays, "news running, in running")
+			awaitLinks(t, leaves, "")
+			wait.For(t, "one queue at the upstream", func() bool {
+				return slices.EqualFunc(bt.Get[[]httpapi.Queue](t, partner, "queues"), []string{"federation: news -> east", "in"},
+					func(q httpapi.Queue, name string) bool { return q.Name == name })
+			})
+			far, arrived := bt.NewClient(t, partner), bt.NewClient(t, stays).Subscribe("all")
+			far.Send("news", "", amqp091.Publishing{Body: []byte("federated")})
+			expectDelivery(t, arrived, "federated", "")
+			far.Send("", "in", amqp091.Publishing{Body: []byte("shovelled")})
+			expectDelivery(t, arrived, "shovelled", "all")
+		})
+	}
+}
+
+func TestAnOldLinkStopsOnlyAfterItHasEmptiedItsUpstreamQueue(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	partner := s.addLinks()
+	// The full queue refuses the link's messages, so the upstream queue keeps those beyond the prefetch.
+	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/full",
+		`{"pattern":"^all$","definition":{"max-length":0,"overflow":"reject-publish"}}`, 201)
+	bt.NewClient(t, partner).PublishAll("news", "", make([]amqp091.Publishing, 1003)...)
+	s.start()
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish")
+	s.await("a wait for the upstream queue", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "still has 3 messages") })
+	s.request("finish?force=true")
+	testsupport.ExpectText(t, "the warnings", fmt.Sprint(s.awaitStep(httpapi.StepDone).Warnings), "federation: news -> east")
+	if awaitLinks(t, s.old, "news running"); bt.Queue(t, partner, "federation: news -> east").Ready != 3 {
+		t.Error(bt.BrokenPromise + "the upstream queue has lost its 3 waiting messages")
+	}
+}
+
+func TestTheFinishRefusesALinkThatItCannotTakeOver(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	s.addLinks()
+	api := s.playAPI()
+	api.Store("/api/connections", `[{"name":"<rabbit@a.1.2.0>","vhost":"/","user":"none"}]`)
+	api.Store("/api/definitions", `{"vhosts":[{"name":"/"}],
+		"parameters":[{"vhost":"/","component":"federation-upstream","name":"far","value":{"uri":"amqp:///other"}}]}`)
+	s.start()
+	s.awaitStep(httpapi.StepReady)
+	testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "another vhost")
+}
