@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/bridge"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -33,8 +34,10 @@ func newBridges(s *session, vhost string) *bridges {
 			return s.counts.store(ctx)
 		},
 		DeliveryLimit: func(q *topology.Queue) int64 { return int64(s.copying.Metadata.Settings(q).DeliveryLimit) },
-		Rewrite:       s.rewriteReplyTo(vhost),
-		Poll:          s.timing.Poll, Turn: s.timing.Turn, MaxPause: s.timing.MaxRetry,
+		// From 4.3 on, a dead consumer keeps its messages for a while, and later ones would overtake them.
+		HasDeadNode: func() bool { return s.hasDeadNode.Load() && !oldbroker.IsRabbitMQ(s.oldBroker, 4, 3) },
+		Rewrite:     s.rewriteReplyTo(vhost),
+		Poll:        s.timing.Poll, Turn: s.timing.Turn, MaxPause: s.timing.MaxRetry,
 	})
 	return b
 }

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
@@ -54,6 +55,8 @@ type session struct {
 	copying copier.Config
 	relays  relays
 	own     ownConnections
+	// hasDeadNode comes from the latest survey.
+	hasDeadNode atomic.Bool
 
 	mu struct {
 		sync.Mutex

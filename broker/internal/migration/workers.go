@@ -73,6 +73,7 @@ func (w *workers) keepSurveying(ctx context.Context) error {
 		m, changed := w.session.mode()
 		if v := w.session.survey(ctx, m); ctx.Err() == nil {
 			w.surveyed.Store(v)
+			w.session.hasDeadNode.Store(len(v.nodesDown) > 0)
 		}
 		select {
 		case <-time.After(w.session.timing.Look):

@@ -24,6 +24,8 @@ type Config struct {
 	Ordered []string
 	// DeliveryLimit returns a queue's delivery limit in this cluster, or 0 if there is none.
 	DeliveryLimit func(*topology.Queue) int64
+	// HasDeadNode reports whether the old broker has lost a node, and has requeued the messages of its consumers.
+	HasDeadNode func() bool
 	// Stored returns the counts from which a queue starts. It must not block.
 	Stored func(queue string) Counts
 	// Store returns once the result of a new call of Bridges.ToStore is committed. Writes of a queue's

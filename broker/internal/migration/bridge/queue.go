@@ -50,6 +50,8 @@ type queue struct {
 	losses     int64 // the number of consecutive workers that failed before they passed a message
 	recent     direction
 	recentTime time.Time
+	dead       int       // the bridge's consumers that have lost their connection, and that the old broker may still count
+	died       time.Time // when the last of them did
 
 	mu struct {
 		sync.Mutex
@@ -93,6 +95,18 @@ func (q *queue) setMode(mode Mode) {
 	if q.halts < maxHalts {
 		q.haltedAt = 0
 	}
+}
+
+// deadConsumers returns how many of the old broker's consumers are the bridge's own former ones. A quorum
+// queue counts the consumers of a dead node until that node returns.
+func (q *queue) deadConsumers(counted int, c *Config) int {
+	if q.dead = min(q.dead, counted); q.dead > 0 && c.HasDeadNode() {
+		return q.dead
+	}
+	if time.Since(q.died) > c.MaxPause { // By now a dead node would be known.
+		q.dead = 0
+	}
+	return 0
 }
 
 // locked runs f with the queue's mutex held.

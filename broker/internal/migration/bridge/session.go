@@ -15,8 +15,8 @@ const (
 	maxPumps = 40
 	// stopTimeout is how long the workers may take to end before their connections are closed.
 	stopTimeout = time.Second
-	// countTimeout is how long one queue may hold up the sweep.
-	countTimeout = 5 * time.Second
+	// countPatience is how long a silent queue holds up the sweep, and countTimeout how long a slow one may.
+	countPatience, countTimeout = 100 * time.Millisecond, 5 * time.Second
 )
 
 var errConnectionLost = errors.New("the connection was lost")
@@ -55,7 +55,7 @@ func (b *Bridges) runSession(ctx context.Context) error {
 	}
 	defer here.Close()
 	old.Shared = true
-	s.old, s.here = counter{end: old, timeout: countTimeout, calls: &calls}, counter{end: here, timeout: countTimeout, calls: &calls}
+	s.old, s.here = counter{end: old, calls: &calls, late: map[string]*call{}}, counter{end: here, calls: &calls, late: map[string]*call{}}
 	defer s.end(disconnect)
 	b.setProblem("")
 	for err == nil {

@@ -32,7 +32,9 @@ func (s *session) visit(connected context.Context, q *queue) {
 	if time.Since(q.recentTime) < s.config.Turn {
 		now.recent = q.recent
 	}
-	if s.count(q, w, &now) {
+	if known, late := s.count(q, w, &now); late {
+		return
+	} else if known {
 		wanted = now.wanted()
 	}
 	blocked := ""
@@ -58,8 +60,8 @@ func (s *session) visit(connected context.Context, q *queue) {
 	}
 }
 
-// count fills in a queue's counts on both sides, and reports whether they are known.
-func (s *session) count(q *queue, w *worker, now *situation) bool {
+// count fills in a queue's counts on both sides, and reports whether they are known, or may still come.
+func (s *session) count(q *queue, w *worker, now *situation) (known, late bool) {
 	start, before := time.Now(), q.status()
 	var runs uint64
 	if w != nil {
@@ -69,18 +71,21 @@ func (s *session) count(q *queue, w *worker, now *situation) bool {
 		if now.expiring && !before.Missing {
 			_, _ = s.here.count(q.name) // The queue must not expire here while it is down at the old broker.
 		}
-		return false
+		return false, false
 	}
 	var err error
 	now.here, err = s.here.count(q.name)
 	unused := err == nil && w == nil && now.here == Side{} && before.Here == Side{} && !now.expiring && !q.mode.drains()
 	if unused && start.Sub(before.Checked) < idlePolls*s.config.Poll {
-		return false
+		return false, false
 	}
 	missing := false
 	if err == nil {
 		now.old, err = s.old.count(q.name)
 		missing = errors.Is(err, errMissing)
+	}
+	if errors.Is(err, errLate) {
+		return false, true
 	}
 	if w != nil && (runs%2 == 1 || w.runs.Load() != runs) {
 		source := &now.old
@@ -91,6 +96,7 @@ func (s *session) count(q *queue, w *worker, now *situation) bool {
 	}
 	if err == nil {
 		q.counting = retry{}
+		now.old.Consumers -= q.deadConsumers(now.old.Consumers, s.config)
 	} else if q.counting.failed(s.config); missing && (now.here != Side{} || q.mode.drains()) {
 		q.counting.pause = min(q.counting.pause, s.config.Turn/4) // A client may declare the queue at any time.
 	}
@@ -103,7 +109,7 @@ func (s *session) count(q *queue, w *worker, now *situation) bool {
 			status.Checked, q.mu.countProblem = time.Time{}, err.Error()
 		}
 	})
-	return err == nil
+	return err == nil, false
 }
 
 // look collects the workers that have ended, and makes running workers give way to waiting ones.
@@ -161,6 +167,9 @@ func (s *session) collect(w *worker) {
 		q.mu.worker, q.mu.pumpProblem = nil, ""
 		q.release()
 	})
+	if w.failed && w.direction == toHere && w.old.Connection.IsClosed() && q.record != nil && q.record.Type == "quorum" {
+		q.dead, q.died = q.dead+1, time.Now()
+	}
 	if w.err == nil {
 		return
 	}

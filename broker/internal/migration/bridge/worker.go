@@ -35,6 +35,7 @@ type worker struct {
 	stop      context.CancelFunc
 	done      chan struct{}
 	err       error // set before done is closed
+	failed    bool  // likewise; says that the pump has ended with an error
 
 	// runs counts the starts and the ends of the pump, so it is odd while the worker may have a consumer.
 	runs atomic.Uint64
@@ -187,7 +188,7 @@ func (w *worker) pump(ctx context.Context, pump *links.Pump, until <-chan struct
 	q := w.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err != nil {
+	if w.failed = err != nil; w.failed {
 		// A client of the source may get these messages again, and then they never pass the bridge.
 		q.mu.status.Twice += min(w.taken-w.acked, prefetch)
 	}
