@@ -300,3 +300,22 @@ type relayConsumer struct {
 		Connection string `json:"connection_name"`
 	} `json:"channel_details"`
 }
+
+func TestInboxesGetOtherNamesIfTheirsAreLocked(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, s *sides, home, other *broker.Broker) {
+		near, far := bt.NewClient(t, home), bt.NewClient(t, other)
+		exclusiveQueue(far, shadowPrefix+"mine") // A dead node of RabbitMQ keeps the relay's former queues.
+		exclusiveQueue(far, "mirrormq.migration.1.reply.mine")
+		_, heard := exclusiveQueue(near, "mine")
+		near.Bind("mine", "a", "events")
+		wait.For(t, "a bound shadow", func() bool {
+			return strings.Contains(bt.Request(t, other, bt.Guest, "GET", "exchanges/%2f/events/bindings/source", "", 200), "1.shadow.mine")
+		})
+		far.Send("events", "a", amqp091.Publishing{Body: []byte("event")})
+		expectDelivery(t, heard, "event", "a")
+		requests := far.Subscribe("work")
+		near.Send("", "work", amqp091.Publishing{ReplyTo: "mine"})
+		far.Send("", bt.Next(t, requests).ReplyTo, amqp091.Publishing{Body: []byte("answer")})
+		expectDelivery(t, heard, "answer", "mine")
+	})
+}

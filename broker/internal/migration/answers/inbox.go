@@ -21,6 +21,7 @@ const (
 
 // inbox is an exclusive queue of the relay.
 type inbox struct {
+	name   string        // at the broker; the relay's maps use the name without its number
 	target string        // the client's queue on the other side
 	ended  chan struct{} // closed after the consumer's last message
 
@@ -46,23 +47,36 @@ func (s *side) declareInbox(ctx context.Context, name, target string) (*inbox, e
 	if in := s.inbox(name); in != nil {
 		return in, nil
 	}
-	in := &inbox{target: target, ended: make(chan struct{}), bindings: map[string]binding{}, tried: map[string]time.Time{}}
+	in, err := s.newInbox(ctx, name, target)
+	var refusal *amqp.Error
+	if errors.As(err, &refusal) && (refusal.Code == amqp.ResourceLocked || refusal.Code == amqp.NotFound || !refusal.Server) {
+		s.number = (s.number + 1) % spareNames
+		return s.newInbox(ctx, name, target)
+	}
+	return in, err
+}
+
+func (s *side) newInbox(ctx context.Context, name, target string) (*inbox, error) {
+	in := &inbox{
+		name: withNumber(name, s.number), target: target, ended: make(chan struct{}),
+		bindings: map[string]binding{}, tried: map[string]time.Time{},
+	}
 	err := s.call(ctx, func(c *connection) error {
-		if time.Since(c.refused[name]) < s.config.Interval {
+		if time.Since(c.refused[in.name]) < s.config.Interval {
 			return errors.New("the broker has just refused it")
 		}
 		if err := c.declare(func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclare(name, false, false, true, false, amqp.Table{
+			_, err := ch.QueueDeclare(in.name, false, false, true, false, amqp.Table{
 				"x-queue-type": "classic", "x-overflow": "drop-head",
 				"x-max-length": int32(maxInboxMessages), "x-max-length-bytes": int32(maxInboxBytes),
 			})
 			return err
 		}); err != nil {
 			maps.DeleteFunc(c.refused, func(_ string, at time.Time) bool { return time.Since(at) > s.config.Interval })
-			c.refused[name] = time.Now()
+			c.refused[in.name] = time.Now()
 			return err
 		}
-		deliveries, err := c.consume(name)
+		deliveries, err := c.consume(in.name)
 		if err == nil {
 			c.inboxes[name] = in
 			s.onConsume(in, deliveries)
@@ -70,7 +84,7 @@ func (s *side) declareInbox(ctx context.Context, name, target string) (*inbox, e
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("declaring queue %q: %w", name, err)
+		return nil, fmt.Errorf("declaring queue %q: %w", in.name, err)
 	}
 	return in, nil
 }
@@ -81,12 +95,13 @@ func (s *side) deleteInbox(ctx context.Context, name string) error {
 		return nil
 	}
 	return s.call(ctx, func(c *connection) error {
-		if c.inboxes[name] == nil { // The inbox has disappeared with the previous connection.
+		in := c.inboxes[name]
+		if in == nil { // The inbox has disappeared with the previous connection.
 			return nil
 		}
 		delete(c.inboxes, name)
 		return c.declare(func(ch *amqp.Channel) error {
-			_, err := ch.QueueDelete(name, false, false, false)
+			_, err := ch.QueueDelete(in.name, false, false, false)
 			return err
 		})
 	})
@@ -126,7 +141,7 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 				return ch.ExchangeDeclare(x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, false, x.Arguments)
 			})
 		}
-		if refusal := declare(func(ch *amqp.Channel) error { return ch.QueueBind(name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
+		if refusal := declare(func(ch *amqp.Channel) error { return ch.QueueBind(in.name, b.key, b.exchange, false, b.arguments) }); refusal != nil {
 			err = fmt.Errorf("binding queue %q to exchange %q: %w", name, b.exchange, refusal)
 			if s.inbox(name) == nil {
 				return err
@@ -141,7 +156,7 @@ func (s *side) alignShadow(ctx context.Context, name string, wanted shadow) erro
 		}
 		delete(in.bindings, id)
 		delete(in.tried, id)
-		if err := declare(func(ch *amqp.Channel) error { return ch.QueueUnbind(name, b.key, b.exchange, b.arguments) }); err != nil {
+		if err := declare(func(ch *amqp.Channel) error { return ch.QueueUnbind(in.name, b.key, b.exchange, b.arguments) }); err != nil {
 			return fmt.Errorf("unbinding queue %q from exchange %q: %w", name, b.exchange, err)
 		}
 	}

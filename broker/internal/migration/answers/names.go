@@ -3,6 +3,7 @@ package answers
 import (
 	"crypto/sha256"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
@@ -18,10 +19,28 @@ const (
 // inboxName returns the name of the inbox for a client's queue. The name holds the queue's name, so
 // any broker of the cluster can restore a reply_to. If that name is too long, a hash stands for it.
 func inboxName(prefix, queue string) string {
-	if name := prefix + "." + queue; len(name) <= maxName {
+	if name := prefix + "." + queue; len(name) <= maxName-len("999.") {
 		return name
 	}
 	return fmt.Sprintf("%s-%x", prefix, sha256.Sum256([]byte(queue)))
+}
+
+// A dead node keeps the names of its exclusive queues locked. So after a refusal, a side numbers its
+// inboxes: mirrormq.migration.1.reply.NAME.
+const spareNames = 1000
+
+var numbered = regexp.MustCompile(`^` + regexp.QuoteMeta(links.MigrationPrefix) + `\d+\.`)
+
+// withNumber returns the name that an inbox has at the broker.
+func withNumber(name string, n int) string {
+	if n == 0 {
+		return name
+	}
+	return fmt.Sprintf("%s%d.%s", links.MigrationPrefix, n, strings.TrimPrefix(name, links.MigrationPrefix))
+}
+
+func withoutNumber(name string) string {
+	return numbered.ReplaceAllLiteralString(name, links.MigrationPrefix)
 }
 
 // isHelper reports whether a queue belongs to the migration.

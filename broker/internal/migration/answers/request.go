@@ -36,20 +36,24 @@ func (r *Relay) replyAddress(from *side, source, replyTo string) string {
 		return replyTo
 	}
 	to, name := r.opposite(from), inboxName(replyPrefix, replyTo)
-	if to.do(func(ctx context.Context) error { return to.openReply(ctx, name, replyTo) }) {
-		return name
-	}
+	to.do(func(ctx context.Context) error {
+		in, err := to.openReply(ctx, name, replyTo)
+		if err == nil {
+			replyTo = in.name
+		}
+		return err
+	})
 	return replyTo
 }
 
 // restore returns the original reply_to of a request that returns to its requester's side.
 func restore(from *side, name string) string {
-	if queue, ok := strings.CutPrefix(name, replyPrefix+"."); ok {
+	if queue, ok := strings.CutPrefix(withoutNumber(name), replyPrefix+"."); ok {
 		return queue
 	}
 	queue := name
 	from.do(func(context.Context) error {
-		if record := from.replies[name]; record != nil {
+		if record := from.replies[withoutNumber(name)]; record != nil {
 			queue = record.queue
 		}
 		return nil
@@ -129,7 +133,7 @@ func (r *Relay) alignReplies(s *side) {
 }
 
 // openReply makes sure that a reply inbox exists. REQUIRES: called in a job.
-func (s *side) openReply(ctx context.Context, name, queue string) error {
+func (s *side) openReply(ctx context.Context, name, queue string) (*inbox, error) {
 	if s.replies[name] == nil && len(s.replies) >= maxReplies {
 		oldest, used := "", time.Now()
 		for name, record := range s.replies {
@@ -138,14 +142,14 @@ func (s *side) openReply(ctx context.Context, name, queue string) error {
 			}
 		}
 		if err := s.closeReply(ctx, oldest, used); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	if _, err := s.declareInbox(ctx, name, queue); err != nil {
-		return err
+	in, err := s.declareInbox(ctx, name, queue)
+	if err == nil {
+		s.replies[name] = &reply{queue: queue, used: time.Now()}
 	}
-	s.replies[name] = &reply{queue: queue, used: time.Now()}
-	return nil
+	return in, err
 }
 
 // closeReply deletes a reply inbox, unless a request has named it after the given time.

@@ -40,6 +40,7 @@ type side struct {
 	lastDial   time.Time
 	replies    map[string]*reply // by the inbox's name
 	probes     probes
+	number     int // for the names of new inboxes: see withNumber
 }
 
 type job struct {
