@@ -23,3 +23,15 @@ func (e *End) Prepare(d *amqp.Delivery, address func(*Outgoing)) (out Outgoing, 
 
 // Within runs f, and closes the connection if f takes longer than timeout.
 func (e *End) Within(timeout time.Duration, f func() error) error { return e.socket.within(timeout, f) }
+
+// MaxHeld is the number of held bytes beyond which an End stops reading from its broker.
+const MaxHeld = maxHeldBytes
+
+// Hold adds to the bytes that count against MaxHeld. A negative size takes bytes off.
+func (e *End) Hold(size int) { e.socket.release(-size) }
+
+// SizeOf returns about the bytes that a delivery takes in memory.
+func SizeOf(d *amqp.Delivery) int {
+	out := outgoingOf(d)
+	return len(d.Body) + headerFrameSize(&out.Publishing)
+}

@@ -9,8 +9,15 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/links"
 )
 
-// prefetch limits the messages of one inbox that the relay holds in memory.
-const prefetch = 32
+const (
+	// prefetch limits the messages of one inbox that the relay holds in memory.
+	prefetch = 32
+	// maxHeld limits the bytes of all those messages of a side. The relay stops reading at half of that. But it
+	// must read on to get the answer to a call, and then it drops the messages beyond the limit.
+	maxHeld = 2 * links.MaxHeld
+	// callRoom keeps the connection reading during a call.
+	callRoom = 1 << 30
+)
 
 // connection is a connection of the relay, with the inboxes that it owns. It has at most three channels,
 // however many inboxes there are. A refused declare or publish closes only its own channel.

@@ -79,7 +79,7 @@ func (s *side) newInbox(ctx context.Context, name, target string) (*inbox, error
 		deliveries, err := c.consume(in.name)
 		if err == nil {
 			c.inboxes[name] = in
-			s.onConsume(in, deliveries)
+			s.onConsume(c.end.Hold, in, deliveries)
 		}
 		return err
 	})

@@ -71,8 +71,10 @@ func (r *Relay) Run(ctx context.Context, listOld func(context.Context) (*Catalog
 		})
 	}
 	for _, s := range []*side{r.old.sender, r.here.sender, r.old, r.here} {
-		s.onConsume = func(in *inbox, deliveries <-chan amqp.Delivery) {
-			start(func() { r.forward(s, in, deliveries) })
+		s.onConsume = func(hold func(int), in *inbox, deliveries <-chan amqp.Delivery) {
+			taken := make(chan *amqp.Delivery, prefetch)
+			start(func() { s.take(hold, deliveries, taken) })
+			start(func() { r.forward(s, hold, in, taken) })
 		}
 		s.open()
 		start(func() { s.run(ctx) })
@@ -148,15 +150,16 @@ func (r *Relay) placeShadows(s *side, home, other *Catalog) {
 
 // forward passes the messages of an inbox on the side "from" to the client's queue on the other side.
 // It drops a message that it can't publish.
-func (r *Relay) forward(from *side, in *inbox, deliveries <-chan amqp.Delivery) {
+func (r *Relay) forward(from *side, hold func(int), in *inbox, deliveries <-chan *amqp.Delivery) {
 	defer close(in.ended)
 	to := r.opposite(from)
 	for d := range deliveries {
+		size := links.SizeOf(d)
 		d.ReplyTo = r.replyAddress(from, in.target, d.ReplyTo)
 		to.sender.do(func(ctx context.Context) error {
-			return to.sender.publish(ctx, &d, func(out *links.Outgoing) { r.address(to, in.target, out) })
+			return to.sender.publish(ctx, d, func(out *links.Outgoing) { r.address(to, in.target, out) })
 		})
-		_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.
+		from.release(hold, d, size)
 	}
 }
 

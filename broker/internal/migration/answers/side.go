@@ -25,7 +25,8 @@ type side struct {
 	dial     func(context.Context) (*links.End, error)
 	warnings *warnings
 	// onConsume starts the goroutine that empties an inbox.
-	onConsume func(*inbox, <-chan amqp.Delivery)
+	onConsume func(hold func(int), in *inbox, deliveries <-chan amqp.Delivery)
+	held      atomic.Int64 // the bytes of the messages that have left the side's inboxes, and are not published yet
 	jobs      chan job
 	// sender publishes to the same broker, and has no sender itself. A broker with an alarm stops reading from
 	// a connection that publishes. That must neither cost the inboxes, nor hold up the bridges.
@@ -121,6 +122,8 @@ func (s *side) call(ctx context.Context, f func(*connection) error) error {
 	}
 	c := s.connection
 	s.lastCall = time.Now()
+	c.end.Hold(-callRoom)
+	defer c.end.Hold(callRoom)
 	return c.end.Within(callTimeout, func() error { return f(c) })
 }
 
@@ -141,6 +144,26 @@ func (s *side) disconnect() {
 		s.connection.end.Close()
 		s.connection = nil
 	}
+}
+
+// take passes deliveries on, and counts their bytes until release. The library would buffer them without a bound.
+func (s *side) take(hold func(int), deliveries <-chan amqp.Delivery, taken chan<- *amqp.Delivery) {
+	defer close(taken)
+	for d := range deliveries {
+		size := links.SizeOf(&d)
+		if hold(size); s.held.Add(int64(size))-int64(size) < maxHeld {
+			taken <- &d
+			continue
+		}
+		s.warnings.add(fmt.Errorf("%s: a message was dropped, because %d MiB wait for the other side", s.name, maxHeld>>20))
+		s.release(hold, &d, size)
+	}
+}
+
+func (s *side) release(hold func(int), d *amqp.Delivery, size int) {
+	s.held.Add(-int64(size))
+	hold(-size)
+	_ = d.Ack(false) // The ack only renews the prefetch. After an error, the inbox is gone.
 }
 
 // publish sends a delivery of the other side to the address that the function address sets.
