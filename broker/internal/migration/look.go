@@ -26,7 +26,7 @@ func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.P
 	c.OldPassword, c.RunningLinks = s.old.PasswordOf(c.Owner), s.old.RunningLinks
 	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
 	result, err := copier.New(c).Preview(ctx)
-	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack}, err
+	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack, Policies: result.Policies}, err
 }
 
 func totalsOf(result copier.Result) httpapi.MigrationTotals {

@@ -18,6 +18,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
@@ -131,4 +132,17 @@ func TestLookTriesADeadNodeOnceAndWarnsOfOtherVhosts(t *testing.T) {
 	if s.expectReport(3, "all-vhosts"); tries.Load() != 1 {
 		t.Errorf("the look has tried the dead node %d times, want once", tries.Load())
 	}
+}
+
+func TestLookNamesTheQueuesWhosePoliciesDiffer(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	old := bt.NewClient(t, s.old)
+	old.Declare("same", nil)
+	old.Declare("capped", nil)
+	// An imported policy with this setting skips classic queues, as it does at the old broker.
+	bt.Request(t, s.old, bt.Guest, "PUT", "policies/%2f/memory", `{"pattern":"^same","definition":{"max-in-memory-length":1}}`, 201)
+	bt.Request(t, s.here, bt.Guest, "PUT", "policies/%2f/cap", `{"pattern":"^capped","definition":{"max-length":7}}`, 201)
+	report := bt.Request(t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200)
+	testsupport.ExpectText(t, "the report", report, `["capped: max-length is not set there, and 7 here"]`)
 }

@@ -69,6 +69,8 @@ type Result struct {
 	Coming map[string]int
 	// HeldBack lists the objects and settings that wait for MakeLinks.
 	HeldBack []httpapi.LeftOut
+	// Policies holds this cluster's policies after the finish, by vhost. Only Preview sets it.
+	Policies map[string][]topology.Policy
 }
 
 // Copier copies the definitions of one migration. One goroutine at a time may use it.
@@ -101,7 +103,20 @@ func (c *Copier) Preview(ctx context.Context) (Result, error) {
 	for _, l := range slices.Backward(held) {
 		old.heldBack = slices.Insert(old.heldBack, 0, l.fate(c.config.Owner))
 	}
-	return c.importAll(ctx, old, true)
+	result, err := c.importAll(ctx, old, true)
+	var all map[topology.Key]topology.Policy
+	c.config.Metadata.View(func(s *topology.State) { all = topology.ByKey(s.Policies()) })
+	for _, p := range slices.Concat(old.file.Policies, old.links.Policies) {
+		if topology.CheckPolicy(&p.Is) == "" && !all[p.Is.Key()].SameAs(p.Is) { // An import treats a policy likewise.
+			p.Is.Revise(c.config.Metadata.FormatLevel())
+			all[p.Is.Key()] = p.Is
+		}
+	}
+	result.Policies = make(map[string][]topology.Policy)
+	for _, p := range all {
+		result.Policies[p.Vhost] = append(result.Policies[p.Vhost], p)
+	}
+	return result, err
 }
 
 // Make imports the old broker's definitions. An object that does not fit is listed, and is no error.

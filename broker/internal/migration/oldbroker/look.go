@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // LookConfig holds what a report needs to know about this cluster.
@@ -31,6 +32,8 @@ type Preview struct {
 	Comes httpapi.MigrationTotals
 	// HeldBack lists the links that start at the finish.
 	HeldBack []httpapi.LeftOut
+	// Policies holds this cluster's policies after the finish, by vhost.
+	Policies map[string][]topology.Policy
 }
 
 // survey holds everything that a look has read. The report is a pure function of the survey.

@@ -30,6 +30,7 @@ type Queue struct {
 	// Arguments are the declared arguments, and Policy holds the settings that policies add. Their
 	// numbers have the type json.Number.
 	Arguments, Policy map[string]any
+	showsPolicy       bool   // false if Policy is unknown
 	State             string // "" if unknown
 
 	// Counted is false if the old broker gave no counts. RabbitMQ has none for a queue that is new or
@@ -77,7 +78,8 @@ func queueOf(object gjson.Result) Queue {
 		Type:    cmp.Or(declared, object.Get("type").Str, "classic"),
 		Durable: object.Get("durable").Type != gjson.False, AutoDelete: object.Get("auto_delete").Bool(), Exclusive: object.Get("exclusive").Bool(),
 		Arguments: tableOf(object.Get("arguments")), Policy: tableOf(object.Get("effective_policy_definition")),
-		Counted: ready.Type == gjson.Number, Ready: ready.Uint(), Unacked: unacked, Held: total - ready.Uint() - unacked,
+		showsPolicy: object.Get("effective_policy_definition").Exists(),
+		Counted:     ready.Type == gjson.Number, Ready: ready.Uint(), Unacked: unacked, Held: total - ready.Uint() - unacked,
 		Bytes: either("message_bytes", "total_bytes").Uint(), Consumers: int(object.Get("consumers").Int()),
 	}
 }

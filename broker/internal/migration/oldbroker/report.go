@@ -46,6 +46,7 @@ func (s *survey) report() httpapi.MigrationReport {
 	s.checkAccess(&f)
 	s.checkUnread(&f)
 	s.checkDefinitions(&f)
+	s.checkPolicies(&f)
 	s.checkExchanges(&f)
 	s.checkStreams(&f)
 	s.checkClients(&f)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // played returns the answers of an empty RabbitMQ with one vhost, with some answers replaced.
@@ -165,7 +166,7 @@ func TestReportComparesTheEffectivePolicies(t *testing.T) {
 		{Name: "cap", Operator: true, Pattern: "^same$", ApplyTo: "queues", Definition: map[string]any{"max-length": int64(5)}},
 	}}
 	expectFindings(t, s.report(), "unread effective-policies: silent",
-		"warning effective-policies: skipped: max-length is not set there, and 9 here", "note version")
+		"warning effective-policies: skipped: max-length is not set there, and 9 here", "warning length-limits: same", "note version")
 }
 
 func TestEachNodeOfAClusterWithoutANameIsTheSameBroker(t *testing.T) {
