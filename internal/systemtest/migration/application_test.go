@@ -14,7 +14,7 @@ import (
 // application is the user's queues and live clients.
 type application struct {
 	t     *testing.T
-	sites [2]*site // indexed by side
+	sites []*site // indexed by side
 	// backlog holds the queues with waiting messages. They have no clients until the end.
 	backlog []*queue
 	flows   []*flow
@@ -84,7 +84,7 @@ func (a *application) moveOneOfEach(to side) {
 		if f.sides[r] == to {
 			r = 1 - r
 		}
-		if f.sides[r] != to {
+		if f.sides[r] == 1-to {
 			f.stops[r]()
 			a.start(f, r, to)
 		}

@@ -3,10 +3,12 @@ package migration
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync"
 	"testing"
 
@@ -44,6 +46,18 @@ func startGate(t *testing.T, old, cluster *site) *gate {
 	target, err := url.Parse(old.running().HTTPURL())
 	must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(target)
+	var nodes []string
+	for _, b := range old.brokers {
+		nodes = append(nodes, strings.TrimPrefix(b.HTTPURL(), "http://"))
+	}
+	proxy.Transport = &http.Transport{DialContext: func(ctx context.Context, network, _ string) (c net.Conn, err error) {
+		for _, node := range nodes { // The first living node answers.
+			if c, err = new(net.Dialer).DialContext(ctx, network, node); err == nil {
+				break
+			}
+		}
+		return c, err
+	}}
 	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // Kills cause errors.
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if g.wait(r.Context()) {

@@ -45,9 +45,15 @@ func needPrograms(t *testing.T) {
 // startSite starts n brokers, which are killed when the test ends.
 func startSite(t *testing.T, program launch.Program, n int) *site {
 	t.Helper()
+	return startSiteWith(t, program, launch.Config{}, n)
+}
+
+func startSiteWith(t *testing.T, program launch.Program, config launch.Config, n int) *site {
+	t.Helper()
+	config.Dir, config.HTTP = t.TempDir(), true
 	ctx, cancel := context.WithTimeout(t.Context(), startTime)
 	defer cancel()
-	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true}, n)
+	cluster, err := launch.StartCluster(ctx, program, config, n)
 	must(t, err)
 	t.Cleanup(func() {
 		cluster.Kill()
@@ -61,7 +67,11 @@ func startSite(t *testing.T, program launch.Program, n int) *site {
 // startRabbitMQ starts the old broker, with its users.
 func startRabbitMQ(t *testing.T) *site {
 	t.Helper()
-	s := startSite(t, peer.RabbitMQ(t), 1)
+	return startSite(t, peer.RabbitMQ(t), 1).addUsers()
+}
+
+func (s *site) addUsers() *site {
+	s.t.Helper()
 	for user, tags := range map[*url.Userinfo]string{mover: "administrator", watcher: "monitoring", app: ""} {
 		password, _ := user.Password()
 		s.put("users/"+user.Username(), fmt.Sprintf(`{"password":%q,"tags":%q}`, password, tags))

@@ -15,9 +15,10 @@ type side int
 const (
 	oldSide side = iota
 	newSide
+	partnerSide // the other end of the old broker's links
 )
 
-func (s side) String() string { return [...]string{"RabbitMQ", "MirrorMQ"}[s] }
+func (s side) String() string { return [...]string{"RabbitMQ", "MirrorMQ", "the partner"}[s] }
 
 // idsPerPublisher is the size of each publisher's range of message ids.
 const idsPerPublisher = 1_000_000

@@ -29,7 +29,7 @@ type operator struct {
 }
 
 func newOperator(t *testing.T, old, cluster *site) *operator {
-	o := &operator{application: &application{t: t, sites: [2]*site{old, cluster}}, gate: startGate(t, old, cluster), began: time.Now()}
+	o := &operator{application: &application{t: t, sites: []*site{old, cluster}}, gate: startGate(t, old, cluster), began: time.Now()}
 	t.Cleanup(func() {
 		if t.Failed() {
 			m, err := o.gate.status(context.Background()) // The test's context has ended.
@@ -46,7 +46,7 @@ func (o *operator) note(format string, args ...any) {
 
 // from returns the flags that name the old broker, followed by more.
 func (o *operator) from(user *url.Userinfo, more ...string) []string {
-	uri := strings.TrimSuffix(o.sites[oldSide].urls(user, "")[0], "/")
+	uri := strings.TrimSuffix(strings.ReplaceAll(strings.Join(o.sites[oldSide].urls(user, ""), ","), "/,", ","), "/")
 	return slices.Concat([]string{"--from", uri, "--from-api", o.gate.url}, o.options, more)
 }
 
