@@ -134,13 +134,15 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	if !ok {
 		return
 	}
-	p.Value = string(value)
+	if p.Value = string(value); links.IsComponent(p.Component) {
+		p.Owner = viewerOf(r).owner()
+		if stored := s.findParameter(p); stored != nil {
+			p.Value = links.KeepSecrets(p, *stored)
+		}
+	}
 	if problem := cmp.Or(linkProblem(p, viewerOf(r)), parameterProblem(&p)); problem != "" {
 		badRequest(w, problem)
 		return
-	}
-	if links.IsComponent(p.Component) {
-		p.Owner = viewerOf(r).owner()
 	}
 	s.change(w, r, "parameter put over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
 		return s.keepParameter(r.Context(), p)

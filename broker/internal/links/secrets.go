@@ -2,6 +2,7 @@ package links
 
 import (
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -40,8 +41,6 @@ func HideSecrets(p topology.Parameter) string {
 }
 
 // CheckNotHidden returns a problem if a URI of the parameter came from HideSecrets, and "" otherwise.
-// The broker does not replace *** with the stored secret, because a user could then send that secret
-// to a host of the user's choice.
 func CheckNotHidden(p topology.Parameter) (problem string) {
 	mapURIs(p, func(uri string) string {
 		if strings.Contains(uri, "://"+hidden+"@") || strings.Contains(strings.ToLower(uri)+"&", "password="+hidden+"&") {
@@ -50,6 +49,24 @@ func CheckNotHidden(p topology.Parameter) (problem string) {
 		return uri
 	})
 	return problem
+}
+
+// KeepSecrets returns p's value with the stored value of each key that still reads as HideSecrets shows
+// it. A changed URI gets no secret, or a user could send the secret to any host. Neither does another
+// owner, who could use the stored login to read any queue at the other end.
+func KeepSecrets(p, stored topology.Parameter) string {
+	var given, shown, kept map[string]any
+	if p.Owner != stored.Owner || CheckNotHidden(p) == "" ||
+		!decodeJSON(p.Value, &given) || !decodeJSON(HideSecrets(stored), &shown) || !decodeJSON(stored.Value, &kept) {
+		return p.Value
+	}
+	for key, value := range given {
+		if strings.HasSuffix(key, "uri") && fmt.Sprintf("%q", value) == fmt.Sprintf("%q", shown[key]) {
+			given[key] = kept[key]
+		}
+	}
+	text, _ := json.Marshal(given) // The value was decoded from JSON.
+	return string(text)
 }
 
 // mapURIs decodes the value of a link's parameter, and replaces each text that may be a URI with the

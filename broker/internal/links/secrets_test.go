@@ -28,6 +28,20 @@ func TestHiddenSecretsCannotBePutBack(t *testing.T) {
 	}
 }
 
+func TestOnlyTheOwnerKeepsTheSecretOfAnUnchangedURI(t *testing.T) {
+	stored := topology.Parameter{Component: "shovel", Owner: "ann", Value: `{"src-uri":["amqp://a:1@h"],"dest-uri":"amqp://b:2@h"}`}
+	const shown = `{"dest-uri":"amqp://***@h","n":1,"src-uri":["amqp://***@h"]}`
+	for _, c := range []struct{ owner, value, want string }{
+		{"ann", shown, `{"dest-uri":"amqp://b:2@h","n":1,"src-uri":["amqp://a:1@h"]}`},
+		{"ann", `{"dest-uri":"amqp://***@other"}`, `{"dest-uri":"amqp://***@other"}`},
+		{"bob", shown, shown},
+	} {
+		if got := KeepSecrets(topology.Parameter{Component: "shovel", Owner: c.owner, Value: c.value}, stored); got != c.want {
+			t.Errorf("%s puts %s and stores %s, want %s", c.owner, c.value, got, c.want)
+		}
+	}
+}
+
 func TestSecretsOfMalformedURIsAreHidden(t *testing.T) {
 	for value, want := range map[string]string{
 		`{"src-uri":"u:p@h"}`:                  `{"src-uri":"***@h"}`,

@@ -39,6 +39,7 @@ export const isTable = (v: unknown): v is Record<string, unknown> =>
 
 /** tables lists the fields of the API that hold AMQP tables. */
 const tables = ["arguments", "definition", "effective_policy_definition", "headers"];
+for (const end of ["src-queue", "src-consumer", "dest-queue"]) tables.push(`${end}-args`);
 
 /** parse is JSON.parse, except that large integers in AMQP tables become Exact. */
 export function parse(text: string): unknown {

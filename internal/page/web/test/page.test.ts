@@ -259,6 +259,53 @@ test("links that are down say why, and can be started, restarted and deleted", o
   await page.getByText("There are no links.").waitFor();
 });
 
+test("a form creates and changes links, and keeps their secrets and other keys", options, async () => {
+  await api("PUT", "users/linker", { password: "hunter2", tags: "policymaker" });
+  await api("PUT", "permissions/%2F/linker", { configure: ".*", write: ".*", read: ".*" });
+  await declare("form.from");
+  const page = await start("#/links", "linker", "hunter2");
+  const click = (name: string) => page.getByRole("button", { name, exact: true }).click();
+  const field = (label: string) => page.getByLabel(label, { exact: true });
+  const stored = async (path: string) => (await api<{ value: unknown }>("GET", `parameters/${path}`)).value;
+  await click("New shovel");
+  await field("Name").fill("formed");
+  await click("Create the shovel");
+  await page.getByRole("dialog").getByRole("alert").getByText("Must specify").waitFor();
+  await field("Source queue").fill("form.from");
+  await field("Or destination exchange").fill("form.absent");
+  await click("Create the shovel");
+  await closed(page);
+  await page.goto(`${url}/#/queues/%2F/form.from`);
+  const attention = page.getByRole("region", { name: "Needs attention" });
+  await attention.getByText("no exchange 'form.absent'").waitFor({ timeout: 30_000 });
+  await attention.getByRole("link", { name: "formed" }).click();
+  await click("Change formed");
+  await field("Prefetch").fill("7");
+  await click("Change the shovel");
+  await closed(page);
+  const ends = { "src-uri": "amqp:///%2F", "dest-uri": "amqp:///%2F", "dest-exchange": "form.absent" };
+  assert.deepEqual(await stored("shovel/%2F/formed"), { ...ends, "src-queue": "form.from", "src-prefetch-count": 7 });
+  await api("DELETE", "parameters/shovel/%2F/formed");
+
+  const value = { uri: "amqp://u:secret@unused.invalid", "queue-type": "quorum" }; // No policy uses the upstream.
+  await api("PUT", "parameters/federation-upstream/%2F/east", { value }, "linker:hunter2");
+  for (const [user, password, hops] of [["linker", "hunter2", 2] as const, ["guest", "guest", 3] as const]) {
+    await click("Sign out");
+    await signIn(page, user, password);
+    await page.evaluate(() => location.assign("#/links"));
+    await click("Change upstream east");
+    assert.equal(await field("URI").inputValue(), "amqp://***@unused.invalid");
+    assert.ok(!(await page.content()).includes("secret"));
+    await field("Maximum hops").fill(String(hops));
+    await click("Change the upstream");
+    await closed(page);
+    assert.deepEqual(await stored("federation-upstream/%2F/east"), { ...value, "max-hops": hops });
+  }
+  await api("DELETE", "parameters/federation-upstream/%2F/east");
+  await api("DELETE", "queues/%2F/form.from");
+  await api("DELETE", "users/linker");
+});
+
 test("purging and deleting several queues warns of lost messages", options, async () => {
   for (const name of ["old.1", "old.2"]) {
     await declare(name);

@@ -5,7 +5,7 @@ import { link } from "../route";
 import type { Attention, Case, Finding, Queue } from "../types";
 import { Badge, Section, type Tone } from "../ui";
 import { ConnectionLink } from "./client";
-import { LinksDown, useLinksDown } from "./links";
+import { FailingShovel, LinksDown, useFailingShovels, useLinksDown } from "./links";
 import { explain } from "./removed";
 
 const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
@@ -191,10 +191,14 @@ export function NeedsAttention() {
 
 /** QueueAttention explains why one queue needs an operator. */
 export function QueueAttention({ queue }: { queue: Queue }) {
-  if (!queue.attention_details) return null;
+  const shovels = useFailingShovels(queue.vhost, queue.name);
+  if (!queue.attention_details && shovels.length === 0) return null;
   return (
     <Findings>
-      {queue.attention_details.map((f) => (
+      {shovels.map((l) => (
+        <FailingShovel key={`${l.vhost}\n${l.name}`} of={l} />
+      ))}
+      {queue.attention_details?.map((f) => (
         <Row key={f.reason} finding={f} ofQueue />
       ))}
     </Findings>

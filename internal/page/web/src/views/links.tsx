@@ -8,7 +8,8 @@ import { amend, link, type Route } from "../route";
 import { type Column, Pager, Table } from "../table";
 import type { Link, LinkEnd, Move } from "../types";
 import { Badge, Empty, Loaded } from "../ui";
-import { type Removal, Remove } from "./listed";
+import { type Edited, EditLink, hideSecrets, type Parameter } from "./link";
+import { Buttons, Listed, type Removal, Remove } from "./listed";
 import { Moves, Request, StopMove } from "./moves";
 
 const pageSize = 50;
@@ -64,7 +65,9 @@ function State({ of: l }: { of: Link }) {
   );
 }
 
-function Actions({ of: l, remove, done }: { of: Link; remove: (r: Removal) => void; done: () => void }) {
+type Dialogs = { edit: (e: Edited) => void; remove: (r: Removal) => void };
+
+function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () => void }) {
   const { rights } = useApp();
   const verb = l.owner ? "Restart" : "Start";
   const mayRestart = rights.makesPolicies || l.owner === rights.user.name;
@@ -86,20 +89,17 @@ function Actions({ of: l, remove, done }: { of: Link; remove: (r: Removal) => vo
         <StopMove move={{ ...l, queue: source }} done={done} />
       )}
       {l.kind === "shovel" && rights.makesPolicies && (
-        <button
-          type="button"
-          class="link"
-          aria-label={`Delete ${l.name}`}
-          onClick={() =>
+        <Buttons
+          name={l.name}
+          edit={() => edit({ component: "shovel", vhost: l.vhost, name: l.name })}
+          remove={() =>
             remove({
               title: `Delete shovel “${l.name}”?`,
               text: "The shovel stops. Messages that it has not passed on stay in the source queue.",
               path: at`parameters/shovel/${l.vhost}/${l.name}`,
             })
           }
-        >
-          Delete
-        </button>
+        />
       )}
     </span>
   );
@@ -129,30 +129,54 @@ const columns: Column<Link>[] = [
   { title: "User", wide: true, cell: (l) => l.owner || "–" },
 ];
 
+const upstreamColumns = ({ edit, remove }: Dialogs): Column<Parameter>[] => [
+  { title: "Upstream", cell: (p) => p.name },
+  { title: "Virtual host", wide: true, cell: (p) => p.vhost },
+  { title: "URI", cell: (p) => hideSecrets(p.value?.uri) },
+  {
+    title: "Actions",
+    number: true,
+    cell: ({ vhost, name }) => (
+      <Buttons
+        name={`upstream ${name}`}
+        edit={() => edit({ component: "federation-upstream", vhost, name })}
+        remove={() =>
+          remove({
+            title: `Delete upstream “${name}”?`,
+            text: "Its links stop. Messages that wait at the upstream for a federated exchange are deleted.",
+            path: at`parameters/federation-upstream/${vhost}/${name}`,
+          })
+        }
+      />
+    ),
+  },
+];
+
 /** Links lists shovels, federation links and moves, those that are down first. */
 export function Links({ route: { query } }: { route: Route }) {
   const links = usePoll<Link[]>("links");
   const moves = usePoll<Move[]>("moves");
+  const { makesPolicies } = useApp().rights;
+  const upstreams = usePoll<Parameter[]>(makesPolicies ? "parameters/federation-upstream" : undefined, 15_000);
+  const [edited, edit] = useState<Edited>();
   const [removal, remove] = useState<Removal>();
   const onlyDown = query.get("attention") === "true";
   const again = () => {
     links.again();
     moves.again();
+    upstreams.again();
   };
   const actions: Column<Link> = {
     title: "Actions",
     number: true,
-    cell: (l) => <Actions of={l} remove={remove} done={again} />,
+    cell: (l) => <Actions of={l} edit={edit} remove={remove} done={again} />,
   };
   const list = (all: Link[]) => {
     const rows = [...all.filter(isDown), ...(onlyDown ? [] : all.filter((l) => !isDown(l)))];
     if (all.length > 0 && rows.length === 0) return <Empty title="No link needs attention." />;
     if (rows.length === 0) {
       return (
-        <Empty title="There are no links.">
-          Shovels and federation pass messages between queues and clusters. To make one:{" "}
-          <code>mirrormq shovel add</code>
-        </Empty>
+        <Empty title="There are no links.">Shovels and federation pass messages between queues and clusters.</Empty>
       );
     }
     const pages = Math.ceil(rows.length / pageSize);
@@ -180,8 +204,29 @@ export function Links({ route: { query } }: { route: Route }) {
           value={onlyDown}
           set={(on) => amend({ attention: on ? "true" : "", page: "" }, true)}
         />
+        {makesPolicies && (
+          <div class="tools">
+            <button type="button" onClick={() => edit({ component: "shovel" })}>
+              New shovel
+            </button>
+          </div>
+        )}
       </div>
       <Loaded poll={links}>{list}</Loaded>
+      {makesPolicies && (
+        <div class="stacked">
+          <Listed
+            poll={upstreams}
+            title="Federation upstreams"
+            columns={upstreamColumns({ edit, remove })}
+            rowKey={(p) => `${p.vhost}\n${p.name}`}
+            add="New upstream"
+            create={() => edit({ component: "federation-upstream" })}
+            empty={<Empty title="There are no upstreams." />}
+          />
+        </div>
+      )}
+      {edited && <EditLink edited={edited} close={() => edit(undefined)} done={again} />}
       <Moves poll={moves} title="Moves that have ended" only={(m) => !!m.ended} />
       {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
     </>
@@ -190,6 +235,29 @@ export function Links({ route: { query } }: { route: Route }) {
 
 /** useLinksDown returns the links that are down. */
 export const useLinksDown = (): Link[] => usePoll<Link[]>("links", 10_000).data?.filter(isDown) ?? [];
+
+/** useFailingShovels returns the shovels that take messages from a queue of this cluster, and are down or wait. */
+export function useFailingShovels(vhost: string, queue: string): Link[] {
+  const readsQueue = ({ uri = "", queue: source }: LinkEnd) => {
+    const local = /^amqps?:\/\/(?:\/(.*))?$/.exec(uri);
+    // Unlike decodeURIComponent, unescape accepts any bytes.
+    return source === queue && local && unescape(local[1] || "/") === unescape(encodeURIComponent(vhost));
+  };
+  const all = usePoll<Link[]>("links", 10_000).data ?? [];
+  return all.filter(
+    (l) => l.kind === "shovel" && (isDown(l) || (l.state === "running" && l.reason)) && readsQueue(l.source),
+  );
+}
+
+/** FailingShovel is a row of a queue's "Needs attention". */
+export const FailingShovel = ({ of: l }: { of: Link }) => (
+  <li>
+    <Badge tone={isDown(l) ? "bad" : "warn"}>{isDown(l) ? "shovel down" : "shovel waits"}</Badge>
+    <div>
+      <a href={link(["links"])}>{l.name}</a>: <span class="failure">{l.reason || l.state}</span>
+    </div>
+  </li>
+);
 
 /** LinksDown is a row of "Needs attention". It shows the first few links that are down. */
 export function LinksDown({ down }: { down: Link[] }) {

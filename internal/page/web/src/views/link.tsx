@@ -1,0 +1,123 @@
+// The form for shovels and federation upstreams, which are both parameters.
+import { useState } from "preact/hooks";
+import { at, call, mustBeNew } from "../api";
+import { Choice, Dialog, Field, Form, startingVhost } from "../form";
+import { usePoll } from "../poll";
+import type { Table, Vhost } from "../types";
+import { Loaded } from "../ui";
+
+export type Parameter = { vhost: string; name: string; value: Table };
+
+/** Edited names a parameter. A new one has no name and no virtual host yet. */
+export type Edited = { component: "shovel" | "federation-upstream"; vhost?: string; name?: string };
+
+type Key = { key: string; label: string; hint?: string; number?: boolean };
+
+const remote = "amqp://USER:PASSWORD@HOST/VHOST. Put spaces between several URIs.";
+const orLocal = `Empty for this virtual host, or ${remote}`;
+const delay: Key = { key: "reconnect-delay", label: "Reconnect delay", hint: "Seconds; 5 if empty", number: true };
+
+/** rows lists the keys that the form shows, with the keys of one row side by side. */
+const rows: Record<Edited["component"], Key[][]> = {
+  shovel: [
+    [{ key: "src-uri", label: "Source URI", hint: orLocal }],
+    [
+      { key: "src-queue", label: "Source queue" },
+      { key: "src-exchange", label: "Or source exchange" },
+      { key: "src-exchange-key", label: "Binding key" },
+    ],
+    [{ key: "dest-uri", label: "Destination URI", hint: orLocal }],
+    [
+      { key: "dest-queue", label: "Destination queue" },
+      { key: "dest-exchange", label: "Or destination exchange" },
+      { key: "dest-exchange-key", label: "Routing key" },
+    ],
+    [{ key: "src-prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true }, delay],
+  ],
+  "federation-upstream": [
+    [{ key: "uri", label: "URI", hint: remote }],
+    [
+      { key: "exchange", label: "Source exchange", hint: "The same name if empty" },
+      { key: "queue", label: "Source queue", hint: "The same name if empty" },
+    ],
+    [
+      { key: "max-hops", label: "Maximum hops", hint: "1 if empty", number: true },
+      { key: "expires", label: "Upstream queue expires", hint: "Milliseconds; never if empty", number: true },
+    ],
+    [{ key: "prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true }, delay],
+  ],
+};
+
+/** hideSecrets returns URIs as text, with the mark that the broker refuses to store. */
+export const hideSecrets = (uris: unknown): string =>
+  [uris ?? []]
+    .flat()
+    .map((uri) => `${uri}`.replace(/([?&][^=&]*password=)[^&]*/gi, "$1***").replace(/^(\w+:\/\/)?.*@/s, "$1***@"))
+    .join(" ");
+
+const isURI = (k: Key): boolean => k.key.endsWith("uri");
+
+/** parsed returns the value that a text stands for. The broker judges it. */
+function parsed(k: Key, text: string, vhost: string): unknown {
+  if (!isURI(k)) return k.number && /^\s*[\d.]+\s*$/.test(text) && +text >= 0 ? +text : text || undefined;
+  const uris = text.match(/\S+/g) ?? (k.key === "uri" ? [] : [at`amqp:///${vhost}`]);
+  return uris.length > 1 ? uris : uris[0];
+}
+
+/** EditLink creates or changes a shovel or an upstream. A key that the user doesn't change keeps its value. */
+export function EditLink({ edited, close, done }: { edited: Edited; close: () => void; done: () => void }) {
+  const vhosts = (usePoll<Vhost[]>("vhosts?columns=name", 60_000).data ?? []).map((v) => v.name);
+  const [chosen, choose] = useState(edited.vhost);
+  const [name, setName] = useState(edited.name ?? "");
+  const [typed, type] = useState<Record<string, string>>({});
+  const vhost = chosen ?? startingVhost(vhosts);
+  const path = at`parameters/${edited.component}/${vhost}/${name}`;
+  const stored = usePoll<Parameter>(edited.name ? path : undefined, 60_000);
+  if (edited.name && !stored.data && !stored.failure) return null;
+  const what = edited.component === "shovel" ? "shovel" : "upstream";
+  const keys = rows[edited.component];
+  const old = stored.data?.value ?? {};
+  const shown = (k: Key) => (isURI(k) ? hideSecrets(old[k.key]) : `${old[k.key] ?? ""}`);
+  const others = Object.keys(old).filter((key) => !keys.flat().some((k) => k.key === key));
+  const save = async () => {
+    if (!edited.name) await mustBeNew(path, `${what === "shovel" ? "a" : "an"} ${what} “${name}”`);
+    const changed = keys.flat().filter((k) => !edited.name || (typed[k.key] ?? shown(k)) !== shown(k));
+    const changes = Object.fromEntries(changed.map((k) => [k.key, parsed(k, typed[k.key] ?? "", vhost)]));
+    await call("PUT", path, { value: { ...old, ...changes } });
+    done();
+  };
+  const field = (k: Key) => (
+    <Field
+      key={k.key}
+      label={k.label}
+      hint={k.hint}
+      value={typed[k.key] ?? shown(k)}
+      set={(text) => type((before) => ({ ...before, [k.key]: text }))}
+    />
+  );
+  const form = (
+    <Form
+      submit={`${edited.name ? "Change" : "Create"} the ${what}`}
+      close={close}
+      done={`The ${what} “${name}” is stored.`}
+      action={save}
+    >
+      {!edited.name && (
+        <div class="pair">
+          <Field label="Name" value={name} set={setName} required />
+          <Choice label="Virtual host" value={vhost} options={vhosts.map((v) => [v, v])} set={choose} />
+        </div>
+      )}
+      {keys.map((row) => (row.length > 1 ? <div class="pair">{row.map(field)}</div> : row.map(field)))}
+      <p class="muted">
+        {what === "shovel" ? "The shovel runs" : "A policy chooses what to federate. The links run"} with your rights.
+        {others.length > 0 && ` These keys keep their values: ${others.join(", ")}.`}
+      </p>
+    </Form>
+  );
+  return (
+    <Dialog title={edited.name ? `Change ${what} “${name}”` : `New ${what}`} close={close}>
+      {edited.name ? <Loaded poll={stored}>{() => form}</Loaded> : form}
+    </Dialog>
+  );
+}
