@@ -20,6 +20,7 @@ type Consumer struct {
 	Queue        entry.QueueID
 	NoAck        bool
 	Exclusive    bool
+	OfLink       bool   // the channel is a link's: when it ends, its messages return as Released
 	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
 	MaxUnwritten uint32 // limit on deliveries that wait for Dispatcher.Credit, or 0 for none
 	Priority     int32  // consumers with a higher priority are served first

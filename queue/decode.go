@@ -273,7 +273,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	case Depart, Abandon:
 		op.Number = r.Uint64()
 	case Return:
-		op.Reason, op.Ranges = Reason(r.AtMost(uint64(Lost))), b.readRanges()
+		op.Reason, op.Ranges = Reason(r.AtMost(uint64(Released))), b.readRanges()
 	case Carried:
 		op.Number, op.UpTo = r.Uint64(), entry.MessageID(r.AtMost(maxDelayedID))
 	case Due:

@@ -16,7 +16,7 @@ type Delivery struct {
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
 	// Acquired counts all returns of the message, including those that Deliveries omits. It is 0
-	// unless the message has returned to a queue with delayed retry, or its consumer has timed out.
+	// unless the message has returned to a queue with delayed retry, or as TimedOut or Released.
 	Acquired    uint16
 	Redelivered bool
 	NoAck       bool // the message is already marked as being settled; the caller proposes a Settle op once the delivery is written

@@ -78,17 +78,21 @@ func readMilliseconds(r *varint.Reader) time.Duration {
 type Reason uint8
 
 // The reasons. Their values are stored in the log, so never change them. In a queue with delayed
-// retry, only Failed raises the delivery count. In other queues, all reasons except TimedOut do.
+// retry, only Failed raises the delivery count. In other queues, all reasons except TimedOut and Released do.
 const (
 	Failed   Reason = iota // basic.reject, or the consumer's channel was closed
 	Nacked                 // basic.nack or basic.recover
 	TimedOut               // the consumer held the message for too long
 	Lost                   // the delivery or the consumer's broker was lost; the message never pauses
+	Released               // a link's channel has ended; the message never pauses
 )
+
+// isBlameless reports whether the reason raises the delivery count in no queue.
+func (why Reason) isBlameless() bool { return why == TimedOut || why == Released }
 
 // AppendReturn is AppendRequeue with a reason. In the dispatcher and in Effects.Requeued, the op is
 // like a Requeue. Every reason marks the messages as redelivered. Reasons other than Failed need
-// format level 3.
+// format level 3, and Released needs level 4.
 func AppendReturn(dst []byte, q entry.QueueID, why Reason, ranges []entry.Range) []byte {
 	if why == Failed {
 		return AppendRequeue(dst, q, ranges)

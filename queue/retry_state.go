@@ -12,7 +12,7 @@ import (
 // while it pauses.
 type retries struct {
 	// acquired maps ids to the number of all returns. A message is added when it returns to a queue
-	// with delayed retry, or when its consumer times out.
+	// with delayed retry, or for a blameless Reason.
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]
@@ -97,7 +97,7 @@ func (m *Machine) applyReturn(q *queueState, op *Op, fx *Effects) {
 		why = op.Reason
 	}
 	for _, r := range op.Ranges {
-		if q.retries == nil && !q.settings.Retry.Enabled() && why != TimedOut {
+		if q.retries == nil && !q.settings.Retry.Enabled() && !why.isBlameless() {
 			m.requeue(q, r)
 			continue
 		}
@@ -124,11 +124,11 @@ func (m *Machine) returnOne(q *queueState, id uint64, r *record, why Reason) (pa
 		return false
 	}
 	retry, acquired := &q.settings.Retry, uint32(q.acquired(id))
-	if acquired > 0 || retry.Enabled() || why == TimedOut {
+	if acquired > 0 || retry.Enabled() || why.isBlameless() {
 		acquired = min(max(acquired, r.deliveries())+1, math.MaxUint16)
 		m.retriesOf(q).acquired.put(id, acquired)
 	}
-	if why == Failed || why != TimedOut && !retry.Enabled() {
+	if why == Failed || !why.isBlameless() && !retry.Enabled() {
 		countDelivery(id, r)
 	}
 	pauses = why == Failed && retry.AfterFailure || (why == Nacked || why == TimedOut) && retry.AfterReturn

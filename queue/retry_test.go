@@ -109,7 +109,7 @@ func (m *retryModel) step() {
 	case n < 45:
 		m.get(ready)
 	case n < 70 && len(held) > 0:
-		m.giveBack(held[m.IntN(len(held))], Reason(m.IntN(int(Lost)+1)))
+		m.giveBack(held[m.IntN(len(held))], Reason(m.IntN(int(Released)+1)))
 	case n < 75 && len(held) > 0:
 		m.dispatcher.Settle(retryChannel, retryQueue, one(held[0]))
 		m.apply(AppendSettle(nil, retryQueue, one(held[0])))
@@ -161,7 +161,7 @@ func (m *retryModel) giveBack(id entry.MessageID, why Reason) {
 	m.dispatcher.Requeue(retryChannel, retryQueue, one(id))
 	m.apply(AppendReturn(nil, retryQueue, why, one(id)))
 	message, retry := m.messages[id], m.settings.Retry
-	message.held, message.counted = false, message.counted || retry.Enabled() || why == TimedOut
+	message.held, message.counted = false, message.counted || retry.Enabled() || why == TimedOut || why == Released
 	message.acquired++
 	if map[Reason]bool{Failed: true, Nacked: !retry.Enabled(), Lost: !retry.Enabled()}[why] {
 		message.failures++

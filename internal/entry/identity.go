@@ -15,6 +15,9 @@ const (
 	// producer's name starts with LinkProducerPrefix, such a server stores the producer's messages
 	// without the two producer headers.
 	LinkProducerCapability = "mirrormq_link_producers"
+	// LinkReturnsCapability is the capability of a server that does not count the messages that return
+	// from a link against a delivery limit.
+	LinkReturnsCapability = "mirrormq_link_returns"
 	// LinkProperty is a boolean client property of links. The server nacks a link's mandatory publish if
 	// the destination queue is deleted while the publish is on its way.
 	LinkProperty = "mirrormq_link"

@@ -53,6 +53,7 @@ import (
 //	    Policy.Revised (policy_revision.go)
 //	    the ops queue.EndDelays and queue.Dated
 //	    a migration's note "links", and the field links in its record
+//	    the reason queue.Released, and queue.Consumer.OfLink
 const FormatLevel = 4
 
 // FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
@@ -62,6 +63,9 @@ const FeatureLevel = 3
 // DelayControlLevel is the format level from which delayed messages can be cancelled and released,
 // and keep their order when their queue is relocated or restored.
 const DelayControlLevel = 4
+
+// ReleaseLevel is the format level from which the messages that a link returns don't count as delivered.
+const ReleaseLevel = 4
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

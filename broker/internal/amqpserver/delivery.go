@@ -30,7 +30,7 @@ func (d *delivery) withCounts(properties []byte) []byte {
 	if d.deliveries > 0 && (d.acquired > 0 || d.to.queue.Type == "quorum") {
 		add("x-delivery-count", int64(d.deliveries))
 	}
-	if d.acquired > 0 {
+	if d.acquired > 0 && !d.to.channel.conn.session.can.link { // A link would pass the header on.
 		add("x-acquired-count", int64(d.acquired))
 	}
 	return properties

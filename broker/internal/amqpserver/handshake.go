@@ -131,6 +131,9 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 			if s.identifies(state) {
 				capabilities[entry.IdentityCapability] = true
 			}
+			if state.FormatLevel() >= topology.ReleaseLevel {
+				capabilities[entry.LinkReturnsCapability] = true
+			}
 			properties["capabilities"] = capabilities
 		}
 	})

@@ -235,9 +235,11 @@ func (s *consumer) transferTag(next *consumer) bool {
 
 // spec returns the description of the consumer for its group.
 func (s *consumer) spec() queue.Consumer {
+	c := s.channel.conn
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
 		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
+		OfLink: c.session.can.link && c.server.metadata.FormatLevel() >= topology.ReleaseLevel,
 	}
 }
 

@@ -129,6 +129,7 @@ type consumer struct {
 // channel is an AMQP channel's state in this group.
 type channel struct {
 	prefetch uint32
+	ofLink   bool // see queue.Consumer.OfLink
 	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set

@@ -51,6 +51,9 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		done(err)
 	})
 	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to})
+	if consumed.OfLink {
+		c.channel(consumed.Channel).ofLink = true
+	}
 	c.mu.Unlock()
 }
 
@@ -221,13 +224,16 @@ func (c *Client) requeueUnacked(id queue.ChannelID) {
 		return
 	}
 	ch.closed = true
-	rejected := c.rejected(id)
+	rejected, why := c.rejected(id), queue.Failed
+	if ch.ofLink {
+		why = queue.Released
+	}
 	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
 	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
 		requeued := ch.unacked[q].Clone()
 		requeued.RemoveAll(rejected[q])
 		if ranges := requeued.Ranges(); len(ranges) > 0 {
-			s.Ops = queue.AppendRequeue(s.Ops, q, ranges)
+			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)
 			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
 		}
 	}

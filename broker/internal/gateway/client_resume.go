@@ -193,7 +193,9 @@ func (c *Client) sendConsumers() {
 		}
 		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
 			if s := ch.unacked[q]; !s.Empty() && !sent[id][q] {
-				c.toLeader(NewUnacked(id, q, slices.Clone(s.Ranges())))
+				m := NewUnacked(id, q, slices.Clone(s.Ranges()))
+				m.Consumer.OfLink = ch.ofLink // The channel may have no consumer that says so.
+				c.toLeader(m)
 			}
 		}
 	}

@@ -164,6 +164,7 @@ func (l *federationLink) checkTrust(a *Attempt) (err error) {
 func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite func(*amqp.Delivery, *Outgoing) bool) *Pump {
 	p := &Pump{
 		From: from, To: to, Queue: queue, ConsumerTag: l.consumerTag, Prefetch: l.prefetch, AckMode: l.ackMode,
+		cautious: true, oneExchange: true,
 		TrustsUserID: l.trustUserID, // See checkTrust.
 		Rewrite: func(d *amqp.Delivery, out *Outgoing) bool {
 			if !l.trustUserID {

@@ -82,7 +82,11 @@ type Pump struct {
 	onConsume func()
 	// inexact says that the link loses or repeats messages before they reach the source queue.
 	inexact bool
-	mover   mover
+	// cautious makes the pump begin with a trial (pump_trial.go). oneExchange says that all messages go to
+	// the same exchange. proven is set once the destination has stored a message.
+	cautious, oneExchange, proven bool
+
+	mover mover
 }
 
 // Outgoing is a message as the pump publishes it.

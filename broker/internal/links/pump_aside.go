@@ -1,6 +1,7 @@
 package links
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -44,7 +45,7 @@ func (t *transfer) setAside(m *message, reason string) {
 		t.aside.count++
 	}
 	if t.aside.reason == "" && reason != "" {
-		t.aside.reason = "messages stay unacked at the source: " + reason
+		t.aside.reason = "messages stay unacked at the source: " + reason + m.risk()
 		t.attempt.waiting(t.aside.reason)
 	}
 }
@@ -171,7 +172,7 @@ func (t *transfer) reopen(refusal *amqp.Error, cause error) error {
 
 // deny marks the link as down, until the destination accepts the message's route.
 func (t *transfer) deny(m *message, cause error) {
-	if t.aside.denial = cause; !m.denied {
+	if t.aside.denial = fmt.Errorf("%w%s", cause, m.risk()); !m.denied {
 		m.denied = true
 		t.aside.denied++
 	}

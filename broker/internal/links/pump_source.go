@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -24,6 +25,12 @@ type consumer struct {
 	tag        string
 	messages   chan *message // of the current basic.consume
 	goroutines sync.WaitGroup
+
+	countsReturns bool   // the broker counts what the link returns against a delivery limit
+	currentTag    string // differs from tag during a trial
+	fullPrefetch  int    // the prefetch after the trial; 0 if there is no trial
+	// deliveries passes the deliveries of each basic.consume to the goroutine that fills consumer.messages.
+	deliveries chan (<-chan amqp.Delivery)
 }
 
 func (p *Pump) openSource(a *Attempt) (*consumer, error) {
@@ -37,28 +44,50 @@ func (p *Pump) openSource(a *Attempt) (*consumer, error) {
 	}
 	once := newOnce(a, p.From.Connection.Properties, destination, p.AckMode == OnConfirm)
 	tag := cmp.Or(p.ConsumerTag, a.ID.Name)
-	return &consumer{watchedChannel: ch, pump: p, attempt: a, once: once, tag: tag[:min(len(tag), maxName)]}, nil
+	return &consumer{
+		watchedChannel: ch, pump: p, attempt: a, once: once, tag: tag[:min(len(tag), maxName)],
+		countsReturns: !hasCapability(p.From.Connection.Properties, entry.LinkReturnsCapability),
+	}, nil
 }
 
-func (c *consumer) consume(prefetch int) (<-chan *message, error) {
-	c.goroutines.Wait()
+func (c *consumer) subscribe(tag string, prefetch int, arguments amqp.Table) (<-chan amqp.Delivery, error) {
 	if err := c.Qos(prefetch, 0, false); err != nil {
 		return nil, c.explain(err)
 	}
-	arguments := c.once.consumerArguments(c.pump.ConsumerArguments)
-	deliveries, err := c.Consume(c.pump.Queue, c.tag, false, c.pump.Exclusive, false, false, arguments)
-	if err != nil {
-		return nil, c.explain(err)
+	c.currentTag = tag
+	deliveries, err := c.Consume(c.pump.Queue, tag, false, c.pump.Exclusive, false, false, c.once.consumerArguments(arguments))
+	return deliveries, c.explain(err)
+}
+
+func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err error) {
+	c.goroutines.Wait()
+	var deliveries <-chan amqp.Delivery
+	if trial && c.countsReturns {
+		deliveries, err = c.consumeFirst()
 	}
+	if c.fullPrefetch = prefetch; deliveries == nil && err == nil {
+		c.fullPrefetch = 0
+		deliveries, err = c.subscribe(c.tag, prefetch, c.pump.ConsumerArguments)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.deliveries = make(chan (<-chan amqp.Delivery), 2)
+	c.deliveries <- deliveries
 	// The library buffers deliveries without a bound. Take them from it at once, and count their bytes.
 	messages := make(chan *message, prefetch)
 	c.messages = messages
 	c.goroutines.Go(func() {
 		defer close(messages)
-		for d := range deliveries {
-			m := c.attempt.guardMessage(d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
-			c.end.socket.hold(m.size)
-			messages <- m
+		for len(c.deliveries) > 0 {
+			for d := range <-c.deliveries {
+				m := c.attempt.guardMessage(d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
+				if c.pump.cautious && c.countsReturns {
+					m.returns = returnsOf(&d)
+				}
+				c.end.socket.hold(m.size)
+				messages <- m
+			}
 		}
 	})
 	return messages, nil
@@ -107,7 +136,7 @@ func fieldSize(value any) int {
 // cancel does not wait for cancel-ok, because that reply may be queued behind messages that the
 // socket is not reading yet.
 func (c *consumer) cancel() {
-	c.goroutines.Go(func() { _ = c.Cancel(c.tag, false) }) // An error closes the channel, which the pump sees.
+	c.goroutines.Go(func() { _ = c.Cancel(c.currentTag, false) }) // An error closes the channel, which the pump sees.
 }
 
 func (c *consumer) cancelled() error {

@@ -36,6 +36,7 @@ type transfer struct {
 	credit     int             // the consumer's prefetch count
 	kept       int             // messages of earlier consumers that stay unacked
 	cancelling bool
+	onTrial    bool       // see pump_trial.go
 	flight     []*message // in the order of publishing
 	refused    []*message // Invariant: older than all of t.incoming and newer than all of t.flight, unless they were set aside.
 	alone      *message   // the last published message, if no other was in flight
@@ -88,7 +89,8 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	if t.credit == 0 { // Only the messages that were set aside are missing from the limit.
 		return t.sleep(ctx, nil)
 	}
-	if t.incoming, err = t.from.consume(t.credit); err != nil {
+	t.onTrial = t.cautious && !t.proven && t.credit > 1 && t.kept == 0
+	if t.incoming, err = t.from.consume(t.credit, t.onTrial); err != nil {
 		return atSource(err)
 	}
 	t.lastAck, t.cancelAt = time.Now(), nil // A new consumer causes deliveries, as an ack does.
@@ -272,6 +274,7 @@ func (t *transfer) settle(m *message, isOldest bool) {
 	t.settled++
 	t.from.release(m)
 	if !m.dropped {
+		t.proven = true
 		t.attempt.Passed(1)
 	}
 }
@@ -279,6 +282,9 @@ func (t *transfer) settle(m *message, isOldest bool) {
 // sendAcks sends the prepared acks. Each ack lets the source deliver one more message. If that would
 // exceed the limit, the acks wait until the consumer is cancelled; a new consumer takes the rest.
 func (t *transfer) sendAcks() error {
+	if err := t.endTrial(); err != nil {
+		return err
+	}
 	if t.settled == 0 || t.cancelAt != nil && t.incoming != nil {
 		return nil
 	}
@@ -340,7 +346,7 @@ func (t *transfer) backOff(ctx context.Context) error {
 	if !slices.ContainsFunc(t.refused, func(m *message) bool { return m.confirm != nil }) {
 		return nil
 	}
-	t.attempt.waiting(cmp.Or(reason, "the destination refuses messages: its queue is full or unavailable"))
+	t.attempt.waiting(cmp.Or(reason, "the destination refuses messages: its queue is full or unavailable") + t.refused[0].risk())
 	t.window, t.lastRefusal, t.pause = 1, time.Now(), min(max(2*t.pause, minPause), maxPause)
 	select {
 	case <-time.After(t.pause):

@@ -78,7 +78,8 @@ func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
 		return atDestination(err)
 	}
 	defer func() { to.disconnect() }()
-	p.inexact = s.from.exchange != nil
+	p.inexact, p.cautious = s.from.exchange != nil, s.from.exchange == nil
+	p.oneExchange = s.to.queue != "" || s.to.exchange != nil
 	// A temporary queue must end with the destination, or it would fill the source's memory.
 	if s.reconnectDelay > 0 && s.from.exchange == nil {
 		p.reconnectDelay, p.redial = s.reconnectDelay, func(ctx context.Context) (destination, error) {

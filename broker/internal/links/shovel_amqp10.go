@@ -149,7 +149,8 @@ type receiver struct {
 		sync.Mutex
 		byTag map[uint64]*amqp10.Message
 	}
-	oldestTag uint64 // all lower tags are acked
+	oldestTag    uint64 // all lower tags are acked
+	restOfCredit int    // the credit that the end of a trial adds
 }
 
 func (e *end10) openReceiver(ctx context.Context, address string, p *Pump) (*receiver, error) {
@@ -163,11 +164,14 @@ func (e *end10) openReceiver(ctx context.Context, address string, p *Pump) (*rec
 	return r, e.fail(err)
 }
 
-func (r *receiver) consume(prefetch int) (<-chan *message, error) {
+func (r *receiver) consume(prefetch int, trial bool) (<-chan *message, error) {
 	r.unsettled.Lock()
 	kept := len(r.unsettled.byTag)
 	r.unsettled.Unlock()
-	if err := r.giveCredit(prefetch + kept - r.allowed); err != nil {
+	if r.restOfCredit = 0; trial {
+		r.restOfCredit = prefetch - 1
+	}
+	if err := r.giveCredit(prefetch - r.restOfCredit + kept - r.allowed); err != nil {
 		return nil, err
 	}
 	ctx, pause := context.WithCancel(context.Background())

@@ -54,18 +54,18 @@ func (g *Group) Release(from *gateway.Session) {
 
 // removeChannels removes the closing channels with their consumers. It returns the channels, and
 // the messages that the caller must requeue.
-func (g *Group) removeChannels() (closed []closingChannel, requeued []queue.Change) {
+func (g *Group) removeChannels() (closed []closingChannel, requeued []abandoned) {
 	closed, g.closing = g.closing, nil
 	ids := make([]queue.ChannelID, len(closed))
 	for i := range closed {
 		ids[i] = closed[i].id
 	}
-	requeued = g.dispatcher.CloseChannels(ids...)
+	requeued = g.takeBack(ids, g.dispatcher.CloseChannels)
 	for i, id := range ids {
 		for _, c := range g.consumers.removeChannel(id) {
 			if unwritten := c.unwritten.Ranges(); len(unwritten) > 0 {
 				g.dispatcher.RequeueUndelivered(c.Queue, unwritten)
-				requeued = append(requeued, queue.Change{Queue: c.Queue, Ranges: unwritten})
+				requeued = append(requeued, abandoned{Change: queue.Change{Queue: c.Queue, Ranges: unwritten}})
 			}
 			c.unwritten = idset.Set{}
 			if !c.detached {

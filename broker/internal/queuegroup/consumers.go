@@ -56,15 +56,17 @@ type consumer struct {
 type consumers struct {
 	byID      map[queue.ConsumerID]*consumer
 	byChannel map[queue.ChannelID][]*consumer
+	ofLinks   map[queue.ChannelID]bool // the open channels that belong to links
 }
 
 func newConsumers() consumers {
-	return consumers{make(map[queue.ConsumerID]*consumer), make(map[queue.ChannelID][]*consumer)}
+	return consumers{make(map[queue.ConsumerID]*consumer), make(map[queue.ChannelID][]*consumer), make(map[queue.ChannelID]bool)}
 }
 
 func (s *consumers) clear() {
 	clear(s.byID)
 	clear(s.byChannel)
+	clear(s.ofLinks)
 }
 
 func (s *consumers) add(c *consumer) {
@@ -91,6 +93,7 @@ func (s *consumers) remove(c *consumer) {
 func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	list := s.byChannel[channel]
 	delete(s.byChannel, channel)
+	delete(s.ofLinks, channel)
 	for _, c := range list {
 		delete(s.byID, c.ID)
 	}

@@ -1,6 +1,8 @@
 package queuegroup
 
 import (
+	"cmp"
+
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -12,6 +14,9 @@ import (
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
 		g.finishClosing()
+	}
+	if m.Consumer.OfLink { // MsgAttach or MsgUnacked
+		g.consumers.ofLinks[cmp.Or(m.Channel, m.Consumer.Channel)] = true
 	}
 	s := g.channelsOf(from)
 	reply := func(r *gateway.Message) { from.Reply(m, r) }

@@ -197,7 +197,9 @@ func (g *Group) FinishResume(from *gateway.Session) {
 		return resuming[channel].has(q, id)
 	}
 	var lost []queue.Delivery
-	g.requeue(g.dispatcher.Resume(resumed, has, func(d queue.Delivery) { lost = append(lost, d) })...)
+	g.requeue(g.takeBack(resumed, func(channels ...queue.ChannelID) []queue.Change {
+		return g.dispatcher.Resume(channels, has, func(d queue.Delivery) { lost = append(lost, d) })
+	})...)
 	for _, channel := range resumed {
 		lost = g.appendUnwritten(lost, channel, resuming[channel])
 	}

@@ -169,6 +169,37 @@ func TestLostBrokersMessagesAreMarkedRedelivered(t *testing.T) {
 	}
 }
 
+func TestALinksReturnsDoNotCountAsDeliveries(t *testing.T) {
+	for name, goes := range map[string]func(*leaderUnderTest, *peerUnderTest){
+		"the channel closes": func(_ *leaderUnderTest, p *peerUnderTest) { p.CloseChannel(p.holder, func() {}) },
+		"the broker is lost": func(u *leaderUnderTest, p *peerUnderTest) { u.BrokerLost(p.name) },
+		"a leader that never saw the consumer loses the broker": func(u *leaderUnderTest, p *peerUnderTest) {
+			p.Detach(2, func() {})
+			u.run()
+			u.forget(p, func() {})
+			p.returns()
+			u.BrokerLost(p.name)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u, b1, b2 := newLeaderWithTwoPeers(t)
+			u.config.DeadLetters = &deadLetterLog{}
+			limited := queue.Settings{Vhost: "/", Name: "q", LimitsDeliveries: true}
+			b1.Submit(&gateway.Submission{Ops: queue.AppendConfigure(nil, linkQueue, limited)})
+			b2.consume(2, prefetch(2), func(c *queue.Consumer) { c.OfLink = true })
+			u.publish(3)
+			b2.expect("1 2")
+			b2.Attach(queue.Consumer{ID: 3, Channel: b2.holder + 1, Queue: linkQueue}, &b2.to, func(error) {})
+			b2.expect("3")
+			goes(u, b2)
+			b2.CloseChannel(b2.holder+1, func() {})
+			u.run()
+			b1.consume(1)
+			b1.expect("1r 2r") // The client's message has exceeded the limit.
+		})
+	}
+}
+
 // The gateway has resumed already when the leader hears of the break, so only the leader knows of the suspension.
 func TestAGatewayResumesAfterALateReportOfABrokenLink(t *testing.T) {
 	u, _, b2 := newLeaderWithTwoPeers(t)

@@ -1,6 +1,8 @@
 package queuegroup
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/figures"
@@ -106,13 +108,35 @@ func (g *Group) AwaitRequeued(m *gateway.Message) {
 	}
 }
 
+// abandoned holds messages of one queue whose consumer is gone.
+type abandoned struct {
+	queue.Change
+	byLink bool
+}
+
+// takeBack returns the messages that the function takes from the channels. It calls the function once
+// for the channels of clients, and once for those of links.
+func (g *Group) takeBack(channels []queue.ChannelID, take func(...queue.ChannelID) []queue.Change) (all []abandoned) {
+	for _, byLink := range [...]bool{false, true} {
+		chosen := slices.DeleteFunc(slices.Clone(channels), func(id queue.ChannelID) bool { return g.consumers.ofLinks[id] != byLink })
+		for _, c := range take(chosen...) {
+			all = append(all, abandoned{c, byLink})
+		}
+	}
+	return all
+}
+
 // requeue proposes to requeue messages whose consumers are gone.
-func (g *Group) requeue(changes ...queue.Change) {
+func (g *Group) requeue(changes ...abandoned) {
 	if len(changes) == 0 {
 		return
 	}
 	for _, c := range changes {
-		g.requeueLost(c.Queue, c.Ranges)
+		if c.byLink {
+			g.ownOps = queue.AppendReturn(g.ownOps, c.Queue, queue.Released, c.Ranges)
+		} else {
+			g.requeueLost(c.Queue, c.Ranges)
+		}
 	}
 	g.proposeOwn()
 	for _, c := range changes {

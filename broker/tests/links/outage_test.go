@@ -3,6 +3,7 @@ package links
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -66,6 +67,28 @@ func TestAShovelKeepsItsMessagesWhileItsDestinationFails(t *testing.T) {
 	line.Heal()
 	bt.ExpectRange(t, r.Subscribe("out"), 0, 100)
 	r.awaitDeleted()
+}
+
+func TestRestartsOfAWaitingShovelUseUpNoMessage(t *testing.T) {
+	t.Parallel()
+	r := newShovelRig(t)
+	r.Declare("fragile", fragile)
+	r.Declare("full", amqp091.Table{"x-max-length": int32(0), "x-overflow": "reject-publish"})
+	r.Declare("out", nil)
+	r.PublishRange("fragile", 0, 30)
+	for i, from := range []string{"amqp://", r.uri(), "amqp://"} {
+		r.put(`"src-uri":%q,"src-queue":"fragile","dest-queue":"full","src-consumer-name":"run%d"`, from, i)
+		wait.For(t, "the shovel to hold all messages", func() bool {
+			q := bt.Request(t, r.broker, bt.Guest, "GET", "queues/%2F/fragile", "", http.StatusOK)
+			return strings.Contains(q, fmt.Sprint(`"run`, i)) && strings.Contains(q, `"messages_unacknowledged":30,`)
+		})
+	}
+	r.put(`"src-queue":"fragile","dest-queue":"out"`)
+	deliveries := r.Subscribe("out")
+	if d := bt.Next(t, deliveries); len(d.Headers) > 0 {
+		t.Errorf("the first message has the headers %v, want none", d.Headers)
+	}
+	bt.ExpectRange(t, deliveries, 1, 30)
 }
 
 func TestFederationKeepsItsMessagesWhileItMayNotWrite(t *testing.T) {

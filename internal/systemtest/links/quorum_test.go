@@ -1,6 +1,7 @@
 package links
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -49,6 +50,44 @@ func TestAQueueLinkPausesWithoutUsingUpDeliveries(t *testing.T) {
 	ours.putParameter("federation-upstream", "old", `{"uri":%q,"prefetch-count":20}`, theirs.uri())
 	ours.request("PUT", "policies/VHOST/federate", `{"pattern":"^jobs$","definition":{"federation-upstream":"old"}}`)
 	expectFirstDeliveries(t, deliveries, messages)
+}
+
+func TestRestartsOfAWaitingShovelCountAgainstOneMessage(t *testing.T) {
+	t.Parallel()
+	const messages = 30
+	theirs, ours := onRabbitMQ(t), onMirrorMQ(t)
+	_, err := theirs.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 20})
+	must(t, err)
+	theirs.publish("", "jobs", numbered("j", messages)...)
+	ours.request("PUT", "policies/VHOST/full", `{"pattern":"^full","definition":{"max-length":0,"overflow":"reject-publish"}}`)
+	const shovel = `{"src-uri":%q,"src-queue":"jobs","dest-uri":%q,"dest-queue":%q}`
+	for i, reason := range []string{"its queue is full", "has the delivery count 1,", "has the delivery count 2,"} {
+		ours.putParameter("shovel", "s", shovel, theirs.uri(), ours.uri(), fmt.Sprint("full", i))
+		ours.awaitAnswer("links/VHOST", reason, true)
+	}
+	ours.declareQueue("jobs")
+	ours.putParameter("shovel", "s", shovel, theirs.uri(), ours.uri(), "jobs")
+	deliveries := ours.consume("jobs")
+	for i, body := range numbered("j", messages) {
+		if count, _ := expect(t, deliveries, body).Headers["x-delivery-count"].(int64); i > 0 && count > 0 {
+			t.Errorf("message %s has used up %d deliveries, want none", body, count)
+		}
+	}
+}
+
+// A shovel replaces its consumer after the first message. That must neither delete a queue nor move in a stream.
+func TestAShovelPassesEachMessageOfAutoDeleteQueuesAndStreams(t *testing.T) {
+	t.Parallel()
+	theirs, ours := onRabbitMQ(t), onMirrorMQ(t)
+	for kind, arguments := range map[string]string{"classic": `{}`, "stream": `{"x-stream-offset":"first"}`} {
+		_, err := theirs.channel.QueueDeclare(kind, true, kind == "classic", false, false, amqp091.Table{"x-queue-type": kind})
+		must(t, err)
+		theirs.publish("", kind, numbered("m", 50)...)
+		ours.declareQueue(kind)
+		ours.putParameter("shovel", kind, `{"src-uri":%q,"src-queue":%q,"src-consumer-args":%s,"dest-uri":%q,"dest-queue":%[2]q}`,
+			theirs.uri(), kind, arguments, ours.uri())
+		expect(t, ours.consume(kind), numbered("m", 50)...)
+	}
 }
 
 func TestAShovelEndsWithoutUsingUpDeliveries(t *testing.T) {
