@@ -136,7 +136,7 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	}
 	if p.Value = string(value); links.IsComponent(p.Component) {
 		p.Owner = viewerOf(r).owner()
-		if stored := s.findParameter(p); stored != nil {
+		if stored := s.findParameter(p); stored != nil && r.URL.Query().Get("keep_secrets") == "true" {
 			p.Value = links.KeepSecrets(p, *stored)
 		}
 	}

@@ -83,7 +83,7 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
     if (!edited.name) await mustBeNew(path, `${what === "shovel" ? "a" : "an"} ${what} “${name}”`);
     const changed = keys.flat().filter((k) => !edited.name || (typed[k.key] ?? shown(k)) !== shown(k));
     const changes = Object.fromEntries(changed.map((k) => [k.key, parsed(k, typed[k.key] ?? "", vhost)]));
-    await call("PUT", path, { value: { ...old, ...changes } });
+    await call("PUT", `${path}?keep_secrets=true`, { value: { ...old, ...changes } });
     done();
   };
   const field = (k: Key) => (
