@@ -28,7 +28,7 @@ func TestLargeArgumentsOfConsumersAreNotKept(t *testing.T) {
 }
 
 func TestConsumersOfAConnectionAreBounded(t *testing.T) {
-	ch := &channel{conn: &connection{}}
+	ch := &channel{conn: &connection{server: &Server{connections: newConnections(0)}}}
 	ch.conn.outbox.init()
 	ch.conn.consumers = make(map[queue.ConsumerID]*consumer)
 	for i := range maxConsumers {
