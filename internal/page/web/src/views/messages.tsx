@@ -211,7 +211,7 @@ function EndDelays(props: { verb: Ending; path: string; ids: string[]; match: st
     tell(`${cancel ? "Cancelled" : "Released"} ${plural(total, "message")}.`);
   };
   return (
-    <Dialog title={`${verb} delayed messages?`} close={close}>
+    <Dialog title={`${cancel ? "Delete" : "Release"} delayed messages?`} close={close}>
       <Form submit={cancel ? "Delete them" : "Release them"} danger={cancel} action={action} close={close}>
         <p>
           {ids.length > 0 ? plural(ids.length, "selected message") : all}{" "}
