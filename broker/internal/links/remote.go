@@ -4,6 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // Remote is the parsed URI of another broker, for use outside a link. The URI may name files of this
@@ -40,6 +47,40 @@ func (r Remote) Dial(ctx context.Context, vhost, name string) (*End, error) {
 	e := *r.e
 	e.vhost = vhost
 	return (&Attempt{remoteName: name}).dial(ctx, &e)
+}
+
+// greetingTimeout limits the wait of OwnURIs.
+const greetingTimeout = 3 * time.Second
+
+// OwnURIs returns those URIs at whose host a broker of this cluster answers. It reads the greeting of
+// each address once, and sends no login.
+func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
+	_, id := a.Config.Cluster()
+	own, byAddress := make(map[string]bool), make(map[string][]string)
+	for _, uri := range uris {
+		if e, err := parseURI(uri); err == nil && !e.isLocal() {
+			byAddress[e.address()] = append(byAddress[e.address()], uri)
+		}
+	}
+	var mu sync.Mutex
+	var greetings sync.WaitGroup
+	for _, same := range byAddress {
+		e, _ := parseURI(same[0]) // It was parsed above.
+		e.timeout = greetingTimeout
+		greetings.Go(func() {
+			_, _ = a.connect(ctx, e, func(s *socket) error { // Without a mechanism, the handshake fails after the greeting.
+				c, err := amqp.Open(s, amqp.Config{})
+				mu.Lock()
+				defer mu.Unlock()
+				for _, uri := range same {
+					own[uri] = errors.Is(err, amqp.ErrSASL) && c.Properties[entry.ClusterIDProperty] == fmt.Sprintf("%016x", id)
+				}
+				return err
+			})
+		})
+	}
+	greetings.Wait()
+	return own
 }
 
 // CountQueue returns a queue's ready messages and its consumers. It changes nothing, except that it

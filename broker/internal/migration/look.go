@@ -22,7 +22,7 @@ func look(ctx context.Context, s *session) (httpapi.MigrationReport, error) {
 // preview tries the step make with the given definitions.
 func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.Preview, error) {
 	c := s.copying
-	c.Logger, c.Owner, c.Vhosts = s.logger, s.attempt.Owner, s.source.Vhosts
+	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
 	c.OldPassword, c.RunningLinks = s.old.PasswordOf(c.Owner), s.old.RunningLinks
 	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
 	result, err := copier.New(c).Preview(ctx)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/links"
+	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -88,6 +89,8 @@ func (v *survey) readClients(ctx context.Context, s *session) {
 	}
 	if all = s.own.others(all); err == nil && !v.mode.last {
 		all, v.links = s.withoutLinks(ctx, all)
+	} else if err == nil {
+		all = slices.DeleteFunc(all, func(c oldbroker.Connection) bool { return c.Internal && s.isLeaked(ctx, c) })
 	}
 	for _, c := range all {
 		v.clients = append(v.clients, httpapi.MigrationClient{Name: c.ClientName, User: c.User, Vhost: c.Vhost, Address: c.Host})
@@ -112,6 +115,29 @@ func (s *session) withoutLinks(ctx context.Context, all []oldbroker.Connection) 
 	}
 	clients = slices.DeleteFunc(all, func(c oldbroker.Connection) bool { return c.Internal || names[c.ClientName] })
 	return clients, len(names) > 0 || len(clients) < len(all)
+}
+
+// isLeaked reports whether an internal connection belongs to a link that the finish has deleted. RabbitMQ
+// sometimes keeps such a connection for good. After an error, the connection counts as a client.
+func (s *session) isLeaked(ctx context.Context, c oldbroker.Connection) bool {
+	h := s.handover()
+	i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Vhost == c.Vhost && l.NamesConnection(c.ClientName) })
+	if i < 0 || !h.Stopping {
+		return false
+	}
+	for _, component := range []string{topology.ShovelComponent, topology.UpstreamComponent} {
+		running, err := s.old.RunningLinks(ctx, component)
+		if err != nil {
+			return false
+		}
+		for link := range running {
+			if link.Vhost == c.Vhost || link.Vhost == "" { // A shovel of the configuration file may use any vhost.
+				return false
+			}
+		}
+	}
+	has, err := s.old.HasParameter(ctx, h.Links[i].Parameter)
+	return err == nil && !has
 }
 
 // clientsOfLink returns the clients that the link has last seen. A request needs them if the old broker

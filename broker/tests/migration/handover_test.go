@@ -117,3 +117,50 @@ func TestTheFinishRefusesALinkThatItCannotTakeOver(t *testing.T) {
 	s.awaitStep(httpapi.StepReady)
 	testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "another vhost")
 }
+
+func TestALeakedConnectionOfADeletedLinkIsNoClient(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	s.addLinks()
+	api := s.playAPI()
+	const direct = `{"vhost":"/","type":"direct","user_provided_name":%q}`
+	leaked := fmt.Sprintf(direct, "Federation link (upstream: far, policy: p)")
+	api.Store("/api/connections", "["+leaked+","+fmt.Sprintf(direct, "Shovel later")+"]")
+	s.start()
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish")
+	s.await("a wait for the other link alone", func(m httpapi.Migration) bool {
+		return len(m.Clients) == 1 && m.Clients[0].Name == "Shovel later"
+	})
+	api.Store("/api/connections", "["+leaked+"]")
+	s.awaitStep(httpapi.StepDone)
+}
+
+func TestShovelsThatWouldCircleOrCountAgainArriveStopped(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	for name, value := range map[string]string{
+		"circle":  `"src-queue":"q","dest-queue":"q","dest-uri":"amqp://guest:guest@` + s.here.AMQPAddr().String() + `"`,
+		"counted": `"src-exchange":"amq.fanout","src-delete-after":100,"dest-queue":"b","dest-uri":"amqp://"`,
+	} {
+		bt.Request(t, s.old, bt.Guest, "PUT", "parameters/shovel/%2f/"+name, `{"value":{"src-uri":"amqp://",`+value+`}}`, 201)
+	}
+	awaitLinks(t, s.old, "circle running, counted running")
+	report := bt.Request(t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200)
+	testsupport.ExpectText(t, "the report", report, "one of its ends is this cluster")
+	testsupport.ExpectText(t, "the report", report, "would begin again")
+	s.start()
+	s.awaitStep(httpapi.StepReady)
+	s.request("finish")
+	s.awaitStep(httpapi.StepDone)
+	awaitLinks(t, s.old, "")
+	var owners []string
+	for _, l := range bt.Get[[]httpapi.Link](t, s.here, "links") {
+		if l.Kind == httpapi.LinkShovel {
+			owners = append(owners, l.Owner)
+		}
+	}
+	if !slices.Equal(owners, []string{"", ""}) {
+		t.Errorf("the shovels have the owners %q, want two shovels without one", owners)
+	}
+}

@@ -28,7 +28,7 @@ func TestOnlyLinksThatRanInTheirOwnVhostStart(t *testing.T) {
 		"bindings":[{"vhost":"/","source":"amq.headers","destination":"tagged","destination_type":"queue","arguments":{"tag":"undefined"}}]}`)
 	var report any
 	bt.Must(t, json.Unmarshal([]byte(bt.Request(t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200)), &report))
-	for _, want := range []string{"from queue 'a' at vhost '/' to queue 'b'", "with the rights of 'guest'", "another vhost", "read as void"} {
+	for _, want := range []string{"from queue 'a' at vhost '/' to queue 'b'", "with the rights of the administrator", "another vhost", "read as void"} {
 		testsupport.ExpectText(t, "the report", fmt.Sprint(report), want)
 	}
 	s.start()

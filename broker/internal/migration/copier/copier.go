@@ -37,6 +37,8 @@ type Config struct {
 	Read func(context.Context) (Export, error)
 	// RunningLinks returns the old broker's running links of a component, or nil if they are unknown.
 	RunningLinks func(ctx context.Context, component string) (map[httpapi.QueueName]bool, error)
+	// OwnURIs returns those URIs that lead to this cluster over the network.
+	OwnURIs func(ctx context.Context, uris []string) map[string]bool
 	// Handover is empty before the finish has stored one.
 	Handover Handover
 	// Parse is admin.ReadDefinitionsLeniently. Only package broker may import that package.
@@ -101,7 +103,7 @@ func (c *Copier) Preview(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	for _, l := range slices.Backward(held) {
-		old.heldBack = slices.Insert(old.heldBack, 0, l.fate(c.config.Owner))
+		old.heldBack = slices.Insert(old.heldBack, 0, l.fate())
 	}
 	result, err := c.importAll(ctx, old, true)
 	var all map[topology.Key]topology.Policy

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -37,18 +38,37 @@ func (l Link) String() string {
 }
 
 // Overlaps reports whether the link must start here before it stops at the old broker. That holds for a
-// link that may read an exchange, because an exchange keeps no messages.
+// link that may read an exchange, because an exchange keeps no messages. A counted shovel never starts.
 func (l Link) Overlaps() bool {
-	return l.Component == topology.UpstreamComponent || gjson.Get(l.Value, "src-exchange").Exists()
+	return l.Component == topology.UpstreamComponent || gjson.Get(l.Value, "src-exchange").Exists() && !l.isCounted()
+}
+
+// isCounted reports whether the link is a shovel that ends after a number of messages.
+func (l Link) isCounted() bool {
+	return gjson.Get(l.Value, "src-delete-after").Type == gjson.Number || gjson.Get(l.Value, "delete-after").Type == gjson.Number
+}
+
+// NamesConnection reports whether the link gives that name to its connections.
+func (l Link) NamesConnection(name string) bool {
+	if l.Component == topology.ShovelComponent {
+		return name == "Shovel "+l.Name
+	}
+	return strings.HasPrefix(name, "Federation link (upstream: "+l.Name+",")
 }
 
 // Stays reports whether the finish leaves the link at the old broker.
 func (l Link) Stays() bool { return l.Overlaps() && l.Stopped != "" }
 
-// URIs returns the URIs of an upstream.
+// URIs returns the URIs of an upstream, or of both ends of a shovel.
 func (l Link) URIs() (uris []string) {
-	for _, uri := range gjson.Get(l.Value, "uri").Array() {
-		uris = append(uris, uri.Str)
+	keys := []string{"uri"}
+	if l.Component == topology.ShovelComponent {
+		keys = []string{"src-uri", "dest-uri"}
+	}
+	for _, key := range keys {
+		for _, uri := range gjson.Get(l.Value, key).Array() {
+			uris = append(uris, uri.Str)
+		}
 	}
 	return uris
 }
@@ -58,16 +78,17 @@ func (l Link) leftOut(fate string) httpapi.LeftOut {
 }
 
 // fate says what the finish does with the link.
-func (l Link) fate(owner string) httpapi.LeftOut {
+func (l Link) fate() httpapi.LeftOut {
 	if l.Stopped != "" {
 		return l.leftOut("it arrives stopped and without an owner, because " + l.Stopped + ": check it, and restart it as an administrator")
 	}
-	return l.leftOut(fmt.Sprintf("it starts at the finish, with the rights of '%s'", owner))
+	return l.leftOut("it starts at the finish, with the rights of the administrator who migrates")
 }
 
 // judgeLinks decides which shovels and upstreams may start.
 func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err error) {
 	running := make(map[string]map[httpapi.QueueName]bool)
+	starting := make(map[int][]string) // holds URIs by the index in list
 	for _, one := range old.links.Parameters {
 		l := Link{Parameter: one.Is}
 		if l.Component != topology.ShovelComponent && l.Component != topology.UpstreamComponent {
@@ -91,10 +112,20 @@ func (c *Copier) judgeLinks(ctx context.Context, old *adapted) (list []Link, err
 			l.Stopped = "the old broker does not tell whether it runs there"
 		case !l.runsThere:
 			l.Stopped = "it does not run at the old broker"
+		case l.isCounted():
+			l.Stopped = "its count for src-delete-after would begin again"
+		default:
+			starting[len(list)] = l.URIs()
 		}
 		list = append(list, l)
 	}
-	return list, nil
+	own := c.config.OwnURIs(ctx, slices.Concat(slices.Collect(maps.Values(starting))...))
+	for i, uris := range starting {
+		if slices.ContainsFunc(uris, func(uri string) bool { return own[uri] }) {
+			list[i].Stopped = "one of its ends is this cluster, so its messages may go round in a circle"
+		}
+	}
+	return list, ctx.Err()
 }
 
 // endsOf describes the ends of a link. It also reports whether the link uses another vhost of its own
@@ -156,7 +187,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []httpapi.LeftOut, warn
 		case mine.Value != "" && (mine.Value != l.Value || mine.Owner != ""):
 			old.links.LeftOut = append(old.links.LeftOut, l.leftOut("this cluster keeps its own version"))
 		default:
-			unowned, old.links.LeftOut = append(unowned, l.Parameter), append(old.links.LeftOut, l.fate(""))
+			unowned, old.links.LeftOut = append(unowned, l.Parameter), append(old.links.LeftOut, l.fate())
 		}
 	}
 	if len(unowned) > 0 {

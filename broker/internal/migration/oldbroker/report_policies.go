@@ -32,7 +32,8 @@ func (s *survey) checkPolicies(f *findings) {
 	}
 	f.about(differing, warning, "effective-policies",
 		"Policies give these queues other settings in this cluster. A TTL or a limit may drop messages here.",
-		"Change the policies at the old broker before the start, until both sides agree. A later change is not copied.")
+		"Change the policies at the old broker before the start, until both sides agree. A later change is not copied. "+
+			"RabbitMQ's statistics lag: if you have just changed a policy, look again in 10 s.")
 	f.about(unknown, unread, "effective-policies",
 		"The old broker doesn't tell which policies apply to these queues, so the report can't compare them.",
 		"After the start, check the queues with 'mirrormq queue show'.")
