@@ -224,7 +224,10 @@ func (g growth) delayed(n int, durable bool) {
 	if got := g.queue("mixed").Delayed; got != uint64(g.times*n) {
 		g.t.Errorf("BROKEN PROMISE: the queue has %d delayed messages, want %d", got, g.times*n)
 	}
-	limit := 128<<20 + int64(g.times*n)*(8<<10) // the newest segments, and what docs/limits.md allows for each message
+	// The log needs the entries since its last checkpoint, and what docs/limits.md allows for each message.
+	// Compaction allows twice that plus 80 MiB. The reserves and the open segment add three segments.
+	live := 48<<20 + int64(g.times*n)*(8<<10)
+	limit := 2*live + (80+3*8)<<20
 	wait.Until(g.t, "the log to shrink", func() error {
 		var bytes int64
 		err := filepath.Walk(g.Config.Dir, func(_ string, info fs.FileInfo, err error) error {
