@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/varint"
@@ -219,7 +220,9 @@ func ParseMessage(b []byte) (*Message, error) {
 	m.n, m.m, m.code = r.Uvarint(), r.Uvarint(), r.Uvarint()
 	m.text, m.data = r.Text(), r.Bytes()
 	m.Ranges = readRanges(&r)
-	for range r.Count(1) {
+	numbers := r.Count(1)
+	m.numbers = slices.Grow(m.numbers, numbers)
+	for range numbers {
 		m.numbers = append(m.numbers, r.Uvarint())
 	}
 	for range r.Count(4) {

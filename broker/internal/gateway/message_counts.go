@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -68,6 +69,7 @@ func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 // NewCountReply returns the reply to a MsgCount. The error is nil or queue.ErrNoQueue.
 func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err error) *Message {
 	m, fields := NewReply(err), min(max(request.m, minCountFields), countFields)
+	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(fields))
 	for _, q := range request.Queues() {
 		c := count(q)
 		all := [countFields]uint64{
