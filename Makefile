@@ -112,9 +112,9 @@ no-worse: build ## fail if this build is slower or costs more than the build at 
 	compare --scenario idle --rounds 5 --warm-up 8s && exit $$loaded
 
 page: ## build the operators' page, which is committed (needs npm)
-	npm --prefix internal/page/web ci
-	npm --prefix internal/page/web run check
-	npm --prefix internal/page/web run build
+	npm --prefix broker/internal/api/page/web ci
+	npm --prefix broker/internal/api/page/web run check
+	npm --prefix broker/internal/api/page/web run build
 
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 packages: ## build the release files into dist: archives, .deb, .rpm, container images

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	benchreport "github.com/mirrormq/mirrormq/bench/report"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 // BacklogReport holds the results of Backlog.

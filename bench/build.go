@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 // peerName matches valid peer names: short enough for tables and charts, and long enough for the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/report"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 // inDirectory creates a directory below dir, passes it to the callback, and then removes it. An

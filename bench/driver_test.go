@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/peer"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 

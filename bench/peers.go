@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 // Peer describes a broker to compare.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/bytesize"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // Sizes is a distribution of body sizes. A range is chosen by weight, and a size is drawn uniformly

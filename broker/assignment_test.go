@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -21,11 +21,11 @@ func TestAConsumerThatKeepsRequeueingCausesALoop(t *testing.T) {
 	deliveries, err := ch.Consume("q", "worker", false, false, false, false, nil)
 	bt.Must(t, err)
 	now := time.Now()
-	var loops []httpapi.Case
+	var loops []apitypes.Case
 	wait.For(t, "the loop is reported, and the redeliveries are counted", func() bool {
 		bt.Must(t, bt.Next(t, deliveries).Nack(false, true))
 		now = now.Add(5 * time.Second)
-		loops = f.ClientCases(now)[httpapi.ReasonRedeliveryLoop]
+		loops = f.ClientCases(now)[apitypes.ReasonRedeliveryLoop]
 		return len(loops) > 0 && f.VhostCounters()["/"].Redeliver > 0
 	})
 	if got := loops[0]; got.Queue != "q" || got.ConsumerTag != "worker" || got.Returns < 5 || got.Channel.User != "guest" {

@@ -7,29 +7,29 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
-	"github.com/mirrormq/mirrormq/broker/internal/alarms"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/bodies"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/deadletter"
-	"github.com/mirrormq/mirrormq/broker/internal/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/links"
-	"github.com/mirrormq/mirrormq/broker/internal/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/management"
-	"github.com/mirrormq/mirrormq/broker/internal/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/migration"
-	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/relocation"
-	"github.com/mirrormq/mirrormq/broker/internal/watchdog"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
+	"github.com/mirrormq/mirrormq/broker/internal/group/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/group/deadletter"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/relocation"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/pause"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -70,8 +70,8 @@ type Broker struct {
 	log          *log.Log
 	watchdog     *watchdog.Watchdog
 	alarms       *alarms.Monitor
-	management   *management.Source
-	http         *admin.Server
+	operations   *operations.Source
+	http         *httpserver.Server
 	migrations   *migration.Service
 	link         *membership.Link
 	layout       *cluster.Layout
@@ -82,7 +82,7 @@ type Broker struct {
 	relocator    *relocation.Worker
 	member       *membership.Member
 	links        *links.Engine
-	server       *amqpserver.Server
+	server       *amqp091.Server
 
 	running   bool // the groups' loops have been started
 	stopOnce  sync.Once
@@ -130,7 +130,7 @@ func (b *Broker) Condition() string {
 	if err := b.life.Readiness(); err != nil {
 		return "clients have to wait: " + err.Error()
 	}
-	if state := b.management.Clients(); state != httpapi.ClientsServed {
+	if state := b.operations.Clients(); state != apitypes.ClientsServed {
 		return "the AMQP ports are closed: an operator has " + string(state) + " the clients"
 	}
 	if reason := b.alarms.Reason(); reason != "" {

@@ -15,10 +15,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/backup"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 var carriedMessages = flag.Int("carry.messages", 3000, "number of delayed messages that a relocation and a backup take along")
@@ -27,11 +27,11 @@ var carriedMessages = flag.Int("carry.messages", 3000, "number of delayed messag
 const anHour = int32(time.Hour / time.Millisecond)
 
 // delayedIn returns the state of a backup's delayed messages, by their bodies.
-func delayedIn(t *testing.T, saved []byte) map[string]backup.Copy {
+func delayedIn(t *testing.T, saved []byte) map[string]backupfile.Copy {
 	t.Helper()
-	r := bt.ValueOf[*backup.Reader](t)(backup.NewReader(bytes.NewReader(saved)))
-	delayed := make(map[string]backup.Copy)
-	for m := new(backup.Message); ; {
+	r := bt.ValueOf[*backupfile.Reader](t)(backupfile.NewReader(bytes.NewReader(saved)))
+	delayed := make(map[string]backupfile.Copy)
+	for m := new(backupfile.Message); ; {
 		err := r.Next(m)
 		if errors.Is(err, io.EOF) {
 			break
@@ -55,7 +55,7 @@ func delayedIn(t *testing.T, saved []byte) map[string]backup.Copy {
 // expectCarried compares the delayed messages of two backups, and returns how much later the latest
 // message has become. Each step may shift a message by the time that it takes to read the group's
 // clock. All readings were taken after the instant since.
-func expectCarried(t *testing.T, step string, since time.Time, before, after map[string]backup.Copy) (latest time.Duration) {
+func expectCarried(t *testing.T, step string, since time.Time, before, after map[string]backupfile.Copy) (latest time.Duration) {
 	t.Helper()
 	slack := time.Since(since)
 	for body, was := range before {
@@ -173,7 +173,7 @@ func carryAllFeatures(t *testing.T, c *testCluster) {
 }
 
 // withoutTTL clears a message's remaining TTL, which shrinks during a retry's pause.
-func withoutTTL(c backup.Copy) backup.Copy {
+func withoutTTL(c backupfile.Copy) backupfile.Copy {
 	c.Left = 0
 	return c
 }

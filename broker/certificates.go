@@ -6,8 +6,8 @@ import (
 	"net"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/address"
-	"github.com/mirrormq/mirrormq/internal/certificates"
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
 )
 
 // certificateSources holds the certificates for clients and for other brokers. Each is nil without

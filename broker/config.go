@@ -10,14 +10,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/address"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/backbone"
-	"github.com/mirrormq/mirrormq/internal/certificates"
-	"github.com/mirrormq/mirrormq/internal/machine"
-	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/log"
 )
 

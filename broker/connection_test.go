@@ -11,18 +11,18 @@ import (
 	"testing"
 	"time"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
+	library "github.com/rabbitmq/amqp091-go"
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/pause"
-	"github.com/mirrormq/mirrormq/internal/slots"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -65,7 +65,7 @@ func TestBehaviour26Blocked(t *testing.T) {
 
 func TestBehaviour20SilentClientIsDropped(t *testing.T) {
 	t.Parallel()
-	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqpserver.Config) { c.HandshakeTimeout = 50 * time.Millisecond })
+	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqp091.Config) { c.HandshakeTimeout = 50 * time.Millisecond })
 	c := bt.DialRaw(t, address)
 	c.ExpectEnd()
 	c = bt.DialRaw(t, address)
@@ -76,7 +76,7 @@ func TestBehaviour20SilentClientIsDropped(t *testing.T) {
 
 // callOrder is a group that records the order of acks and channel closes.
 type callOrder struct {
-	amqpserver.Group
+	amqp091.Group
 	calls chan string
 }
 
@@ -95,7 +95,7 @@ func (g callOrder) CloseChannel(h queue.ChannelID, done func()) {
 func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 	t.Parallel()
 	calls := make(chan string, 16)
-	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqp091.Group) amqp091.Group {
 		return callOrder{g, calls}
 	}))
 	for name, second := range map[string]amqp.Method{
@@ -121,7 +121,7 @@ func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 func TestStuckGroupAppliesBackpressureToPublisher(t *testing.T) {
 	t.Parallel()
 	stuck := &stuckGroup{}
-	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqp091.Group) amqp091.Group {
 		return stuckOver{g, stuck}
 	}))
 	c := bt.OpenChannelRaw(t, address)
@@ -145,9 +145,9 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	f, address := serveFront(t, b)
-	reading, err := amqp091.Dial("amqp://guest:guest@" + address + "/")
+	reading, err := library.Dial("amqp://guest:guest@" + address + "/")
 	bt.Must(t, err)
-	told := reading.NotifyClose(make(chan *amqp091.Error, 1))
+	told := reading.NotifyClose(make(chan *library.Error, 1))
 	rude := bt.OpenChannelRaw(t, address) // This client never answers connection.close.
 	strange := bt.DialRaw(t, address)     // This client never sends anything.
 	ctx, endGrace := context.WithCancel(t.Context())
@@ -222,8 +222,8 @@ func (damagedContents) Release() {}
 
 func TestUnreadableMessageIsReportedToClient(t *testing.T) {
 	t.Parallel()
-	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqpserver.Config) {
-		c.Bodies = func(context.Context, *slots.Slot) amqpserver.Bodies { return damagedContents{} }
+	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqp091.Config) {
+		c.Bodies = func(context.Context, *slots.Slot) amqp091.Bodies { return damagedContents{} }
 	})
 	for name, ask := range map[string]amqp.Method{
 		"get": &amqp.BasicGet{Queue: "q"}, "consume": &amqp.BasicConsume{Queue: "q", NoWait: true},
@@ -252,12 +252,12 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 	bt.DeclareQueue(t, publisher, "q", nil)
 	bt.Must(t, publisher.Confirm(false))
 	const n = 1000
-	confirms := publisher.NotifyPublish(make(chan amqp091.Confirmation, n))
+	confirms := publisher.NotifyPublish(make(chan library.Confirmation, n))
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	go func() {
 		for i := range n {
-			err := publisher.PublishWithContext(ctx, "", "q", false, false, amqp091.Publishing{Body: fmt.Append(nil, i)})
+			err := publisher.PublishWithContext(ctx, "", "q", false, false, library.Publishing{Body: fmt.Append(nil, i)})
 			if err != nil {
 				t.Error(err)
 				return
@@ -333,7 +333,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 func TestStopLeavesNoGoroutine(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	before := goleak.IgnoreCurrent()
-	f := amqpserver.New(b.Metadata(), testFrontConfig(b))
+	f := amqp091.New(b.Metadata(), testFrontConfig(b))
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l) }()
@@ -360,7 +360,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 		t.Error(err)
 	}
 	// The broker keeps running, and may have started the goroutine below after IgnoreCurrent ran.
-	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/deadletter.(*Worker).refreshTopology")
+	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/group/deadletter.(*Worker).refreshTopology")
 	goleak.VerifyNone(t, before, worker)
 }
 
@@ -396,7 +396,7 @@ func TestPublishingClientReceivesCloseReason(t *testing.T) {
 func TestClosedConnectionReleasesItsResources(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
-	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.MaxConnections = 1 })
+	f, address := serveFront(t, b, func(c *amqp091.Config) { c.MaxConnections = 1 })
 	for range 20 {
 		c := bt.OpenChannelRaw(t, address) // The previous connection no longer counts towards the limit.
 		c.Declare("exclusive")
@@ -434,7 +434,7 @@ func TestMessagesAreRequeuedWhenBlockedClientDies(t *testing.T) {
 func TestRefusedPublishesAreNacked(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 2)
-	f, address := serveFront(t, b, wrapGroups(func(id groupID, g amqpserver.Group) amqpserver.Group {
+	f, address := serveFront(t, b, wrapGroups(func(id groupID, g amqp091.Group) amqp091.Group {
 		if id == 1 {
 			return refusingOver{g}
 		}
@@ -492,7 +492,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	var clock atomic.Int64
 	d := pause.New(func() time.Time { return time.Unix(0, clock.Load()) })
-	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.Pause = d })
+	f, address := serveFront(t, b, func(c *amqp091.Config) { c.Pause = d })
 	for _, w := range b.Gateways().All() {
 		w.Pause, w.OnOwnership = d, f.RecheckStale
 	}

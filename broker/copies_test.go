@@ -7,9 +7,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
-	"github.com/mirrormq/mirrormq/broker/internal/definitions"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // readDefinitions reads c.LoadDefinitions. If that path is a directory, its JSON files are merged.
@@ -20,12 +20,12 @@ func (c Config) readDefinitions() (definitions.StartupConfig, error) {
 		return f, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	for _, path := range paths {
-		text, err := savedtext.ReadFile(path, admin.MaxDefinitions)
+		text, err := savedtext.ReadFile(path, httpserver.MaxDefinitions)
 		if err != nil {
 			return f, fmt.Errorf("%w: %w", ErrDefinitions, err)
 		}
 		hash.Write(text)
-		part, err := admin.ReadDefinitions(text)
+		part, err := httpserver.ReadDefinitions(text)
 		if err != nil {
 			return f, fmt.Errorf("%w: %s: %w", ErrDefinitions, path, err)
 		}

@@ -15,6 +15,6 @@
 //	slots        at most two connections per processor work at the same time
 //	raftgroup    in each round, a group's loop first does the work for raft and elections, and
 //	             then handles at most 256 other calls
-//	amqpserver   at most 16 MiB and 1,024 submissions are in flight to a group; the rest
+//	amqp091   at most 16 MiB and 1,024 submissions are in flight to a group; the rest
 //	             stays in the clients' sockets
 package broker

@@ -8,22 +8,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/bodies"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/management"
-	"github.com/mirrormq/mirrormq/broker/internal/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
+	"github.com/mirrormq/mirrormq/broker/internal/group/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/pause"
-	"github.com/mirrormq/mirrormq/internal/sockets"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -46,13 +46,13 @@ func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
-func (b *Broker) AMQPConfig() amqpserver.Config { return b.amqpConfig(sockets.Shares{}) }
-func (b *Broker) SetReady()                     { b.life.SetReady() }
-func (b *Broker) Alarmed(reason string)         { b.cluster.SetAlarm(reason) }
-func (b *Broker) AnyAlarm() string              { return b.anyAlarm() }
-func (b *Broker) ReadFailed(err error)          { b.readFailed(err) }
-func (b *Broker) WhyFailed() error              { return b.life.Failure() }
-func (b *Broker) CheckpointNow()                { b.checkpointNow() }
+func (b *Broker) AMQPConfig() amqp091.Config { return b.amqpConfig(sockets.Shares{}) }
+func (b *Broker) SetReady()                  { b.life.SetReady() }
+func (b *Broker) Alarmed(reason string)      { b.cluster.SetAlarm(reason) }
+func (b *Broker) AnyAlarm() string           { return b.anyAlarm() }
+func (b *Broker) ReadFailed(err error)       { b.readFailed(err) }
+func (b *Broker) WhyFailed() error           { return b.life.Failure() }
+func (b *Broker) CheckpointNow()             { b.checkpointNow() }
 
 // BeforeDroppingCopy makes the broker call the given function before it drops a copy of a group.
 // If the function returns an error, the drop fails.
@@ -73,7 +73,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 }
 
 // Source returns a source for the HTTP API, no matter how the broker was started.
-func (b *Broker) Source() *management.Source {
+func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
 	s.Serve(b.server)
@@ -82,8 +82,8 @@ func (b *Broker) Source() *management.Source {
 
 // StartingSource returns a source for the HTTP API that behaves as if the broker did not serve
 // clients yet.
-func (b *Broker) StartingSource() *management.Source {
-	s := management.New(management.Config{Name: b.config.Name, Life: lifecycle.New(context.Background())})
+func (b *Broker) StartingSource() *operations.Source {
+	s := operations.New(operations.Config{Name: b.config.Name, Life: lifecycle.New(context.Background())})
 	s.Open(b.components())
 	return s
 }

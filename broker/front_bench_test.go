@@ -5,7 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // BenchmarkFront measures a message's whole path through the AMQP server. One connection publishes

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // pipeEnd is one end of a net.Pipe. It reports a loopback address, because the user "guest" can log
@@ -51,7 +51,7 @@ func wrapped(input []byte) (out []byte) {
 // The connection must end when the client leaves, and the next client must be served.
 func FuzzConnection(f *testing.F) {
 	b := broker.StartInMemory(f, 2)
-	server := amqpserver.New(b.Metadata(), testFrontConfig(b))
+	server := amqp091.New(b.Metadata(), testFrontConfig(b))
 	frames := func(methods ...amqp.Method) (out []byte) {
 		for _, m := range methods {
 			out = amqp.AppendMethod(out, 1, m)

@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
 
 // testFrontConfig returns the AMQP server configuration that most tests use.
-func testFrontConfig(b *broker.Broker) amqpserver.Config {
+func testFrontConfig(b *broker.Broker) amqp091.Config {
 	c := b.AMQPConfig()
 	c.Name, c.Version, c.Copies = "test", "0", 1
 	c.MaxMessageSize, c.ChannelMax, c.FrameMax, c.Heartbeat = 16<<20, 2047, 131072, time.Minute
@@ -29,7 +29,7 @@ func testFrontConfig(b *broker.Broker) amqpserver.Config {
 
 // serveFront starts an AMQP server for the broker on a free port, and returns the server and its
 // address.
-func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqpserver.Config)) (*amqpserver.Server, string) {
+func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqp091.Config)) (*amqp091.Server, string) {
 	t.Helper()
 	config := testFrontConfig(b)
 	for _, f := range change {
@@ -39,9 +39,9 @@ func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqpserver.Confi
 }
 
 // serveMetadata is like serveFront, but lets the test replace the metadata and the configuration.
-func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config) (*amqpserver.Server, string) {
+func serveMetadata(t testing.TB, m amqp091.Metadata, config amqp091.Config) (*amqp091.Server, string) {
 	t.Helper()
-	f := amqpserver.New(m, config)
+	f := amqp091.New(m, config)
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l) }()
@@ -59,10 +59,10 @@ func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config
 type groupID = entry.GroupID
 
 // wrapGroups passes each group through the given function, and makes connections use the result.
-func wrapGroups(wrap func(groupID, amqpserver.Group) amqpserver.Group) func(*amqpserver.Config) {
-	return func(c *amqpserver.Config) {
+func wrapGroups(wrap func(groupID, amqp091.Group) amqp091.Group) func(*amqp091.Config) {
+	return func(c *amqp091.Config) {
 		group := c.Group
-		c.Group = func(id groupID) amqpserver.Group {
+		c.Group = func(id groupID) amqp091.Group {
 			if g := group(id); g != nil {
 				return wrap(id, g)
 			}
@@ -76,14 +76,14 @@ type stuckGroup struct{ bytes atomic.Int64 }
 
 // stuckOver is a group whose submissions get stuck.
 type stuckOver struct {
-	amqpserver.Group
+	amqp091.Group
 	stuck *stuckGroup
 }
 
 func (s stuckOver) Submit(sub *gateway.Submission) { s.stuck.bytes.Add(int64(len(sub.Ops))) }
 
 // refusingOver refuses every submission, like a group whose log has failed.
-type refusingOver struct{ amqpserver.Group }
+type refusingOver struct{ amqp091.Group }
 
 func (refusingOver) Submit(sub *gateway.Submission) {
 	go sub.Done(raftgroup.Outcome{Err: raftgroup.ErrStopping})

@@ -3,23 +3,23 @@ package broker
 import (
 	"context"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
-	"github.com/mirrormq/mirrormq/broker/internal/links"
-	"github.com/mirrormq/mirrormq/broker/internal/migration"
-	"github.com/mirrormq/mirrormq/broker/internal/migration/copier"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // startLinks starts the engine for shovels, federation, moves and the migration. The engine starts
 // before the broker is ready, so that a broker with a slow start can leave its links to the other brokers.
 func (b *Broker) startLinks() *links.Engine {
-	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.management.Connect, MoveBatch: b.http.MoveBatch, Logger: b.logger}
+	config := links.Config{Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, MoveBatch: b.http.MoveBatch, Logger: b.logger}
 	b.migrations = migration.New(migration.Config{
 		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,
-		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: admin.ReadDefinitionsLeniently},
+		Copier: copier.Config{Metadata: b.metadata, Definitions: b.newDefinitions(), Parse: httpserver.ReadDefinitionsLeniently},
 	})
-	serves := func() bool { return b.life.Ready() && b.management.Clients() != httpapi.ClientsStopped }
+	serves := func() bool { return b.life.Ready() && b.operations.Clients() != apitypes.ClientsStopped }
 	return links.Start(b.life.Context(), config, links.HostConfig{Replica: b.metadata, Serves: serves, PlanMore: b.migrations.Plan})
 }
 

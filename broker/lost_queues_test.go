@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. Also, a message

@@ -13,17 +13,17 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/messages"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/backup"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Earlier versions accepted arguments of any size. Existing objects with large arguments keep
@@ -94,15 +94,15 @@ func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 		bt.PublishConfirmed(t, ch, "q", make([]byte, 200_000))
 	}
 	asked := c.Brokers[c.Others(leader)[0]]
-	source := admin.Source(asked.Source())
+	source := httpserver.Source(asked.Source())
 	out := &stopping{interrupt: func() { c.Stop(leader) }}
 	err := source.Backup(t.Context(), topology.Selection{}, out)
 	if err == nil || !strings.Contains(err.Error(), "read from "+leader) {
 		t.Errorf("the backup ended with %v, want an error that names the stopped broker", err)
 	}
-	r := bt.ValueOf[*backup.Reader](t)(backup.NewReader(&out.Buffer))
+	r := bt.ValueOf[*backupfile.Reader](t)(backupfile.NewReader(&out.Buffer))
 	_, err = r.Summarize(func(uint64) {})
-	testsupport.ExpectError(t, "reading the partial backup", err, backup.ErrBroken)
+	testsupport.ExpectError(t, "reading the partial backup", err, backupfile.ErrBroken)
 	soon, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := source.Backup(soon, topology.Selection{}, io.Discard); err == nil {
@@ -133,12 +133,12 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(0)
 	at := c.Brokers[c.Others(leader)[0]]
-	d, err := admin.ReadDefinitions([]byte(text))
+	d, err := httpserver.ReadDefinitions([]byte(text))
 	bt.Must(t, err)
 	imported := make(chan struct{})
 	go func() {
 		defer close(imported)
-		done, err := admin.Importer(at.Source()).Import(t.Context(), d, "guest")
+		done, err := httpserver.Importer(at.Source()).Import(t.Context(), d, "guest")
 		t.Logf("the import created %d objects (error: %v)", done.Made, err)
 	}()
 	<-time.After(20 * time.Millisecond)
@@ -178,8 +178,8 @@ func TestCutOffBrokerStopsWhileMovingMessages(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for source := admin.Messages(b.Source()); ctx.Err() == nil; {
-			_, _ = source.MoveMessages(ctx, messages.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
+		for source := httpserver.Messages(b.Source()); ctx.Err() == nil; {
+			_, _ = source.MoveMessages(ctx, backlog.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
 		}
 	}()
 	c.Eventually("the first moved messages", func() bool {
@@ -197,7 +197,7 @@ func TestStartingBrokerListsItsQueues(t *testing.T) {
 	b, address := bt.StartBroker(t)
 	_, err := bt.OpenChannel(t, bt.Dial(t, address)).QueueDeclare("mine", false, false, true, false, nil)
 	bt.Must(t, err)
-	starting := admin.Source(b.StartingSource())
+	starting := httpserver.Source(b.StartingSource())
 	q, consumers, err := starting.Queue("/", "mine")
 	if err != nil || !q.Exclusive || len(consumers) > 0 || len(starting.Queues()) != 1 {
 		t.Errorf("got the queue %+v, %v; want one exclusive queue without consumers", q, err)
@@ -237,11 +237,11 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	b.SetReady()
 	s := b.Source()
-	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, httpapi.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
+	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, apitypes.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
 		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneCopy", err)
 	}
-	testsupport.ExpectError(t, "a transfer of an unknown group", s.Transfer(t.Context(), 7, b.Config().Name), httpapi.ErrNotFound)
-	testsupport.ExpectError(t, "a transfer to an unknown broker", s.Transfer(t.Context(), 1, "b9"), httpapi.ErrRefused)
+	testsupport.ExpectError(t, "a transfer of an unknown group", s.Transfer(t.Context(), 7, b.Config().Name), apitypes.ErrNotFound)
+	testsupport.ExpectError(t, "a transfer to an unknown broker", s.Transfer(t.Context(), 1, "b9"), apitypes.ErrRefused)
 	// The leader also refuses a gateway that asks it directly.
 	var refused gateway.RemoteError
 	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneCopy.Error() {

@@ -16,10 +16,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -123,7 +123,7 @@ func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	c := startFormedCluster(t, 1, bt.Standalone)
 	b := c.Brokers["b1"]
 	at := bt.FreeAddress(t)
-	c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: "of what was one broker"}, 200)
+	c.Post("b1", "open", apitypes.Opening{Backbone: at, Secret: "of what was one broker"}, 200)
 	b.ReadFailed(fmt.Errorf("one message: %w", log.ErrDamaged))
 	if err := b.WhyFailed(); err != nil {
 		t.Errorf("the broker failed with %v, want it to keep running", err)

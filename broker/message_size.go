@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"github.com/mirrormq/mirrormq/internal/bytesize"
-	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. Up to

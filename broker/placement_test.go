@@ -11,10 +11,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // moveTest is a cluster with one queue group. The test chooses which brokers have the group's copies.
@@ -153,7 +153,7 @@ func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	// The leader considers the next change at each tick, and it takes many ticks to give up on a mirror.
 	wait.For(t, "the leader to miss the new copy", func() bool {
 		mirrors := c.Group(c.Leader(bt.FirstGroup, comes), bt.FirstGroup).Mirrors
-		return slices.ContainsFunc(mirrors, func(m httpapi.Mirror) bool { return m.Name == comes && !m.Heard })
+		return slices.ContainsFunc(mirrors, func(m apitypes.Mirror) bool { return m.Name == comes && !m.Heard })
 	})
 	c.publishNext(301, 100)
 	if !votes(goes) || !c.HasCopy(goes, bt.FirstGroup) {

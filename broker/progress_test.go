@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/watchdog"
+	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/log"
 )

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/pulse"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/pulse"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // leaderTimeout is how long a starting broker waits for the leader of a queue group that has no

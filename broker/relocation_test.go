@@ -11,9 +11,9 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -247,7 +247,7 @@ func TestQueueTotalsSurviveLeaderChangeAndRelocation(t *testing.T) {
 		bt.Must(t, ch.Close())
 		for _, name := range c.Running() {
 			shows(name, total)
-			for _, q := range admin.Source(c.Brokers[name].Source()).LedQueues() {
+			for _, q := range httpserver.Source(c.Brokers[name].Source()).LedQueues() {
 				if !q.Stale && max(q.Publish, q.Deliver, q.Ack) > 1 {
 					t.Errorf("the metrics of broker %s have the counters %+v, want no counts from former leaders", name, q.Counters)
 				}

@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // A broker is admitted to the cluster but never starts. This does not prevent the removal of other
@@ -41,7 +41,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 		t.Run(fmt.Sprint("both restart: ", both), func(t *testing.T) {
 			t.Parallel()
 			c := startFormedCluster(t, 2)
-			source := admin.Source(c.Brokers["b1"].Source())
+			source := httpserver.Source(c.Brokers["b1"].Source())
 			c.Eventually("b2 to lead the topology", func() bool { return source.Transfer(t.Context(), uint32(entry.Topology), "b2") == nil })
 			bt.Must(t, source.Remove(t.Context(), "b2"))
 			for slices.Contains(c.Brokers["b2"].Layout().Names(), "b2") { // Spin: b2 keeps its vote for only a moment after its removal.
@@ -111,9 +111,9 @@ func TestRemovalSucceedsDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	c.enter("b4")
-	c.Post("b1", "drain", httpapi.Member{Broker: "b4"}, 409) // b4 has never started.
+	c.Post("b1", "drain", apitypes.Member{Broker: "b4"}, 409) // b4 has never started.
 	for _, name := range []string{"b3", "b4"} {
-		c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)
+		c.Post("b1", "remove", apitypes.Member{Broker: name}, 200)
 	}
 	c.AwaitRemoval("b3")
 	c.AwaitRemoval("b4")

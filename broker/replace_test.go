@@ -10,8 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -92,7 +92,7 @@ func TestReplacementGetsLostDataFromPeers(t *testing.T) {
 	c.Start(c.away)
 	c.votes()
 	c.serve()
-	testsupport.ExpectError(t, "replacing a healthy broker", c.Brokers[c.leader].Source().Replace(t.Context(), c.third), httpapi.ErrRefused)
+	testsupport.ExpectError(t, "replacing a healthy broker", c.Brokers[c.leader].Source().Replace(t.Context(), c.third), apitypes.ErrRefused)
 }
 
 func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/metadata"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Seed describes the first user and vhost of a new cluster, like RabbitMQ's default_… settings. The

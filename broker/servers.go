@@ -4,26 +4,26 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
-	"github.com/mirrormq/mirrormq/broker/internal/alarms"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/backups"
-	"github.com/mirrormq/mirrormq/broker/internal/definitions"
-	"github.com/mirrormq/mirrormq/broker/internal/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/management"
-	"github.com/mirrormq/mirrormq/broker/internal/messages"
-	"github.com/mirrormq/mirrormq/broker/internal/metrics"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
-	"github.com/mirrormq/mirrormq/internal/machine"
-	"github.com/mirrormq/mirrormq/internal/slots"
-	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/api/operations"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
 )
 
 // newManagement returns the source of the HTTP API's data.
-func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store *log.Log, monitor *alarms.Monitor, started time.Time) *management.Source {
-	return management.New(management.Config{
+func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store *log.Log, monitor *alarms.Monitor, started time.Time) *operations.Source {
+	return operations.New(operations.Config{
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
 		Life: b.life, Listeners: set, Alarms: monitor, Store: store, MaxConnections: limits.Connections,
 		OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
@@ -32,12 +32,12 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 
 // startHTTP starts the HTTP server. It also writes an access file, so that any user who can read the
 // data directory can manage the broker.
-func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *management.Source, registry *metrics.Registry) *admin.Server {
+func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *operations.Source, registry *metrics.Registry) *httpserver.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
 	if err := access.Write(b.config.Data); err != nil {
 		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
 	}
-	server := admin.New(admin.Config{
+	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Migrations: source, Metrics: registry, Version: BuildVersion,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType,
@@ -60,8 +60,8 @@ func (b *Broker) stopHTTP(ctx context.Context) error {
 }
 
 // components returns the parts that the HTTP API uses after the broker has applied its log.
-func (b *Broker) components() management.Components {
-	return management.Components{
+func (b *Broker) components() operations.Components {
+	return operations.Components{
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,
 		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links, Migrations: b.migrations,
 		Backups: backups.New(backups.Config{
@@ -73,8 +73,8 @@ func (b *Broker) components() management.Components {
 	}
 }
 
-func (b *Broker) newMessages() *messages.Store {
-	return messages.New(messages.Config{
+func (b *Broker) newMessages() *backlog.Store {
+	return backlog.New(backlog.Config{
 		Runtime: b.runtime(), AckQuorum: b.config.AckQuorum, Layout: b.layout, Groups: &b.groups, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies,
 		Alarm: b.anyAlarm, CheckMemory: func(ctx context.Context) { b.alarms.CheckMemory(ctx) },
 	})
@@ -100,21 +100,21 @@ func (b *Broker) anyAlarm() string {
 }
 
 // amqpConfig returns the configuration of the AMQP server.
-func (b *Broker) amqpConfig(limits sockets.Shares) amqpserver.Config {
+func (b *Broker) amqpConfig(limits sockets.Shares) amqp091.Config {
 	largest, histories := b.config.largestMessage(machine.Memory()), b.newMessages()
-	return amqpserver.Config{
+	return amqp091.Config{
 		Name: b.config.Name, Version: BuildVersion, Ports: b.listeners.Ports(), Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, Sockets: sockets.New(limits.AMQP), DefaultQueueType: b.config.DefaultQueueType,
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax),
 		Heartbeat: b.config.Heartbeat, ConsumerTimeout: b.config.ConsumerTimeout, Logger: b.logger, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",
-		Group: func(id entry.GroupID) amqpserver.Group {
+		Group: func(id entry.GroupID) amqp091.Group {
 			if w := b.gateways.Get(id); w != nil {
 				return w
 			}
 			return nil
 		},
-		Bodies: func(ctx context.Context, slot *slots.Slot) amqpserver.Bodies {
+		Bodies: func(ctx context.Context, slot *slots.Slot) amqp091.Bodies {
 			return b.bodies.Reader(ctx, slot)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads,

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // simSeedsPerHistoryRun scales -sim.seeds down. A run takes about a second.

@@ -3,7 +3,7 @@ package broker
 import (
 	"bytes"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 

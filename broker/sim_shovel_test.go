@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/links"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // simShovels gives each broker a real links.Engine. The shovels move no messages. A shovel counts as

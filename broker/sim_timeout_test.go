@@ -6,17 +6,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/overdue"
-	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // In a plan with a consumer timeout, clients hold some messages for long, or for ever. The real timer
-// decides when they time out. The channel then takes the steps that amqpserver/consumer_timeout.go lists.
+// decides when they time out. The channel then takes the steps that amqp091/consumer_timeout.go lists.
 // The model's other checks expect that no other client gets a message before its return, and that
 // some client acks the message in the end.
 

@@ -5,15 +5,15 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/alarms"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/listeners"
-	"github.com/mirrormq/mirrormq/broker/internal/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/metrics"
-	"github.com/mirrormq/mirrormq/broker/internal/watchdog"
-	"github.com/mirrormq/mirrormq/internal/pause"
-	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
 
 // Start opens the data directory, applies its log, and starts the listeners. It returns when
@@ -66,8 +66,8 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log, FreeSpace: b.checkpointNow, Logger: b.logger,
 		MemoryUses: b.memoryUses,
 	})
-	b.management = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
-	b.http = b.startHTTP(b.listeners, limits, b.management, registry)
+	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
+	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)
 
 	b.link = b.newLink(b.certificates.cluster)
 	if b.layout, err = b.openLayout(ctx, b.link, b.log); err != nil {
@@ -110,7 +110,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Run(b.deadLetters.Run)
 	b.life.Run(b.relocator.Run)
 	b.links = b.startLinks()
-	b.management.Open(b.components())
+	b.operations.Open(b.components())
 	if err := b.awaitReady(ctx); err != nil {
 		if failed := b.life.Failure(); failed != nil && errors.Is(err, context.Canceled) {
 			return failed // The failure cancelled the wait.
@@ -126,7 +126,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.ResumeAMQP(); err != nil {
 		return err
 	}
-	b.server = amqpserver.New(b.metadata, b.amqpConfig(limits))
+	b.server = amqp091.New(b.metadata, b.amqpConfig(limits))
 	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
 		b.life.Spawn(func() {
 			if err := b.server.Serve(l); err != nil {
@@ -134,7 +134,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 			}
 		})
 	}
-	b.management.Serve(b.server)
+	b.operations.Serve(b.server)
 	b.life.Spawn(b.watchLog)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)

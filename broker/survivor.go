@@ -1,6 +1,6 @@
 package broker
 
-import "github.com/mirrormq/mirrormq/broker/internal/survivor"
+import "github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 
 // Survivor is a stopped broker whose cluster has permanently lost its majority. Survivor.Lacks
 // compares the broker with another survivor. Survivor.Begin turns the broker into a new cluster

@@ -9,14 +9,14 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/metadata"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Regression: two brokers each deleted one of the two administrators, because each broker still saw
@@ -34,7 +34,7 @@ func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 		go func() { ended <- s.DeleteUser(t.Context(), name) }()
 	}
 	first, second := <-ended, <-ended
-	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), httpapi.ErrRefused) || len(s.Users()) != 1 {
+	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), apitypes.ErrRefused) || len(s.Users()) != 1 {
 		t.Errorf("the deletes returned %v and %v, and %d users are left; want one refusal and 1 user", first, second, len(s.Users()))
 	}
 }
@@ -127,7 +127,7 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 // deletingCore runs a deletion right after the handshake first checks the vhost. That check is the
 // second call of View; the first call reads the cluster's name.
 type deletingCore struct {
-	amqpserver.Metadata
+	amqp091.Metadata
 	views int
 	then  func()
 }

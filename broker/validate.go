@@ -7,13 +7,13 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/address"
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Validate returns all problems in c, joined into one error. Start runs the same checks. Call
@@ -102,8 +102,8 @@ func (c Config) validateClients(refuse func(format string, args ...any)) {
 	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
 		refuse("heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
 	}
-	if c.FrameMax < amqpserver.MinFrameMax || c.FrameMax > 1<<30 {
-		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqpserver.MinFrameMax, 1<<30)
+	if c.FrameMax < amqp091.MinFrameMax || c.FrameMax > 1<<30 {
+		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqp091.MinFrameMax, 1<<30)
 	}
 	if c.MaxConnections < 0 {
 		refuse("max connections %d: must be at least 1", c.MaxConnections)

@@ -13,7 +13,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // benchWindow is the limit of unconfirmed messages. benchSize is a message's size in bytes.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Delayed messages arrive in the order in which their delays expire. Each looks as if it had been

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // fakeBroker is an AMQP broker that lets the test decide how to answer each publish.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // A service must be able to tell why a consumer ended: the client was closed, or ctx was cancelled.

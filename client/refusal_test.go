@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // attempts records the publishes that a fake broker received, by body.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )

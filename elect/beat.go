@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // BeatInterval is how often a broker sends the datagram that Beater.Make builds.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Role is this broker's raft role in the group. The values match replicate.Role.

@@ -3,7 +3,7 @@ package elect
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // leader is this broker's view of the group's leader.

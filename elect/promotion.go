@@ -3,7 +3,7 @@ package elect
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Reason is why a leader was promoted.

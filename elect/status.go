@@ -3,7 +3,7 @@ package elect
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Status describes a group's election state, for status output.

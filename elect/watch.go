@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 const (

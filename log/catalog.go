@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // catalog is the log's index in memory: the segments, and the place (segment and offset) of each

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func mustForget(t testing.TB, l *Log, g entry.GroupID) {

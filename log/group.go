@@ -3,7 +3,7 @@ package log
 import (
 	"sort"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // group is the index of one group's entries. Log.mu guards it, except for the fields

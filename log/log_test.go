@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func at(term, i uint64) entry.Position { return entry.Position{Term: term, Index: i} }

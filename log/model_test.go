@@ -13,7 +13,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // model is a simple reference for the log: a list of all writes, and the resulting state.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A record has one checksum, so Read must read a whole entry to return one message. That is too slow

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func TestReadPartReadsLittleAndFindsDamage(t *testing.T) {

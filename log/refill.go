@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A mirror that is new or far behind uses Refill to store the bodies that a snapshot refers to: the

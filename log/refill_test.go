@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func refill(l *Log, g entry.GroupID, list []Entry) error {

@@ -38,7 +38,7 @@ func saveSBOM(out, name string, list *cyclonedx.BOM) ([]string, error) {
 
 // pageParts returns the npm packages that are bundled in the operators' web page.
 func (r *release) pageParts() (parts []cyclonedx.Component, err error) {
-	const path = "internal/page/web/package.json"
+	const path = "broker/internal/api/page/web/package.json"
 	text, err := os.ReadFile(r.source(path))
 	if err != nil {
 		return nil, err

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // ageStep is the resolution of enqueue times. An entry gets its own timestamp if the previous

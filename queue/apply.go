@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // Apply applies the committed entry with the given index and fills fx with its effects. An empty

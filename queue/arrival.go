@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/idset"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // A queue is relocated to this group from another group (its "former group") in these steps:

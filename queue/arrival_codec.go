@@ -3,8 +3,8 @@ package queue
 import (
 	"encoding/binary"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // append encodes an arrival (the state of a queue that was relocated to this group) for a checkpoint.

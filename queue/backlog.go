@@ -8,7 +8,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Backlog reads a snapshot's messages in log order, so that their contents can be read from disk

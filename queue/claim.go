@@ -1,8 +1,8 @@
 package queue
 
 import (
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // This file lets operators browse messages and take individual messages out of a queue.

@@ -3,8 +3,8 @@ package queue
 import (
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // ChannelID identifies a channel of a connection. Unacked messages belong to a channel.

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // This file decides whether a publish is a duplicate by one of its headers. deduplication_keys.go

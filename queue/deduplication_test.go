@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // The tests follow the README of noxdafox/rabbitmq-message-deduplication (June 2026), and the page

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // keysImage is a snapshot of a queue's deduplication keys.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // This file has the ops of delayed messages. doc.go explains their life.

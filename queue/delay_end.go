@@ -1,9 +1,9 @@
 package queue
 
 import (
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // This file lets operators list, cancel and release the messages that Info.Delayed counts.

@@ -3,8 +3,8 @@ package queue
 import (
 	"math"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // Delivery is one message for one consumer, or the answer to a Get.

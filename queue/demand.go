@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // HasDemand reports whether a queue has no ready message but has a consumer, of priority 0 or more,
 // that could receive one. Only then does a federated queue take messages from its upstreams. Links

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 var (

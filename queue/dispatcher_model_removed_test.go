@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"maps"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"pgregory.net/rapid"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"pgregory.net/rapid"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A group that is behind makes messages ready as fast as it can commit entries. The reads, deliveries

@@ -3,7 +3,7 @@ package queue
 import (
 	"container/heap"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // maxDueQueues is how many queues share the maxDue messages of one entry.

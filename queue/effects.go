@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // Effects describes the changes that one entry made, so that the broker can act on them. Apply
 // resets and fills it. The next Apply reuses its memory, including all nested slices.

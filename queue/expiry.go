@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // maxTTLMillis is maxTTL in milliseconds.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // sampleOps has an op of every kind.

@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // The high-water mark is the highest id that a queue may deliver. Raising the mark takes a commit to
 // the log. So that deliveries don't wait for that commit, the mark runs ahead of them by a margin.

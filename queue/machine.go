@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Machine is the replicated state of a queue group: its queues, their messages, the log positions of

@@ -12,7 +12,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // The parser reads back every field that the Append functions write.

@@ -3,8 +3,8 @@ package queue
 import (
 	"math"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // This file is the leader's part of queue length limits. The leader removes messages from the head.

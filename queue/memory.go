@@ -3,7 +3,7 @@ package queue
 import (
 	"maps"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // These are approximate sizes in bytes, with the overhead of tables and maps.

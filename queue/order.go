@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // In a queue with Settings.GroupHeader, each message may have a key. The rules:
 //

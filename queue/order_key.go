@@ -5,8 +5,8 @@ import (
 	"hash/fnv"
 	"strconv"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // This file is the replicated part of order by key: the machine stores a hash of each message's key.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // keyedContent returns a content whose header "key" has the given value, or is absent if that is nil.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func TestOrderKeysCompareByValue(t *testing.T) {

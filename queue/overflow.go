@@ -3,8 +3,8 @@ package queue
 import (
 	"encoding/binary"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // Overflow selects how a queue handles messages beyond its length limit (x-overflow).

@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // Consumers can make a queue grow: a message that pauses for a retry takes more memory than a ready
 // one, and a key's line takes ten times as much. An alarm doesn't stop that growth, because it must

@@ -3,11 +3,11 @@ package queue
 import (
 	"math"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file has the last steps of applying a policy to a queue; internal/topology/policy.go lists the
+// This file has the last steps of applying a policy to a queue; internal/model/topology/policy.go lists the
 // earlier steps. The group's leader (package queuegroup) proposes the new settings as a Configure op.
 // Machine.configure applies that op on every copy. Then Dispatcher.configured updates the leader's
 // dispatcher.

@@ -3,7 +3,7 @@ package queue
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Messages that a length limit has dropped are dead-lettered, even if the limit is removed before the

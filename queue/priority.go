@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // rankShift is the bit position of the rank in a message id. A rank is the number of a priority,
 // counted from the top: rank 0 is the highest priority. So ids ascend in delivery order, and code

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 const (

@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // A queue with Settings.QuorumPriorities has the priorities 0 to 31, and a message without a priority
 // counts as 4. Most such queues never see another priority. So rank 0 is the level of priority 4, and

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // The message ids of a recreated queue start at generation << generationShift. The generation is

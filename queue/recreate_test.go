@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func TestARecreatedQueueRepeatsNoMessageID(t *testing.T) {

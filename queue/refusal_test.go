@@ -3,7 +3,7 @@ package queue
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A single submission may have more than maxRefusals separate ranges of refused ops. The machine

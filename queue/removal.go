@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Cause is the reason why a message leaves its queue although no consumer acked it.

@@ -1,8 +1,8 @@
 package queue
 
 import (
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // A Settle op doesn't say why its messages leave. So the leader keeps that reason as the owner of each

@@ -8,8 +8,8 @@ import (
 	"io"
 	"math"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // Restore reads a checkpoint, up to the end of r. For invalid input it returns an error that wraps

@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // This file has the settings and the ops of delayed retry. retry_state.go has the replicated state,

@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // This file is the leader's part of delayed retry. A paused message has the owner "pausing". So the
 // message is not ready, and like an unacked message it neither expires nor counts as queue length.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // retries is a queue's state for returned messages. A returned message costs 8 bytes, and 28 more

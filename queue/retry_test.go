@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // The tests follow the documentation of RabbitMQ 4.3, page "Quorum Queues", sections "Delayed Retry"

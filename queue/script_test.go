@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // script runs testdata/*.txt. Each directive is one broker action on a machine and its dispatcher.

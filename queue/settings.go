@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/varint"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // Settings is the configuration of a queue in the state machine. The encoding is a list of tagged

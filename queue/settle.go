@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // Settle records that a channel acked messages, or rejected messages that will not be dead-lettered.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // fakeLog is an in-memory log whose disk the test controls. Appends become durable only on sync,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // The test appends entries, discards entries and raises the log's floor at random. It compares the

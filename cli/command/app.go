@@ -11,12 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/adminstyle"
 	"github.com/mirrormq/mirrormq/cli/internal/admintool"
+	"github.com/mirrormq/mirrormq/cli/internal/amqpcommands"
+	"github.com/mirrormq/mirrormq/cli/internal/apicommands"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/help"
-	"github.com/mirrormq/mirrormq/cli/internal/manage"
-	"github.com/mirrormq/mirrormq/cli/internal/messages"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitmqctl"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/serve"
@@ -102,20 +102,20 @@ Or start three brokers that mirror one another:
 func commands() []*cli.Command {
 	return slices.Concat(
 		category("Run brokers", serve.Command(), serve.ClusterCommand()),
-		category("Messages", messages.PublishCommand(), messages.ConsumeCommand(), messages.GetCommand(), messages.PurgeCommand(),
-			manage.RetryCommand(), manage.DelayedCommand()),
+		category("Messages", amqpcommands.PublishCommand(), amqpcommands.ConsumeCommand(), amqpcommands.GetCommand(), amqpcommands.PurgeCommand(),
+			apicommands.RetryCommand(), apicommands.DelayedCommand()),
 		category("Queues and routing",
-			queueCommand(), exchangeCommand(), messages.BindCommand(), messages.UnbindCommand(), manage.BindingCommand(), manage.ShovelCommand()),
+			queueCommand(), exchangeCommand(), amqpcommands.BindCommand(), amqpcommands.UnbindCommand(), apicommands.BindingCommand(), apicommands.ShovelCommand()),
 		category("Look at a broker",
-			manage.StatusCommand(), manage.QueuesCommand(), manage.ConsumerCommand(), manage.ConnectionCommand(), manage.ChannelCommand(), manage.LeaderCommand()),
-		category("Administration", manage.UserCommand(), manage.VhostCommand(), manage.PolicyCommand(),
-			manage.DefinitionsCommand(), manage.BackupCommand(), manage.RestoreCommand()),
+			apicommands.StatusCommand(), apicommands.QueuesCommand(), apicommands.ConsumerCommand(), apicommands.ConnectionCommand(), apicommands.ChannelCommand(), apicommands.LeaderCommand()),
+		category("Administration", apicommands.UserCommand(), apicommands.VhostCommand(), apicommands.PolicyCommand(),
+			apicommands.DefinitionsCommand(), apicommands.BackupCommand(), apicommands.RestoreCommand()),
 		category("Change or repair a cluster",
-			manage.DrainCommand(), manage.RemoveCommand(), manage.ReplaceCommand(), manage.SetCommand(), manage.MoveCommand(), manage.TransferCommand(),
+			apicommands.DrainCommand(), apicommands.RemoveCommand(), apicommands.ReplaceCommand(), apicommands.SetCommand(), apicommands.MoveCommand(), apicommands.TransferCommand(),
 			serve.RecoverCommand()),
-		category("Move from RabbitMQ", manage.MigrateCommand(), serve.TranslateCommand()),
+		category("Move from RabbitMQ", apicommands.MigrateCommand(), serve.TranslateCommand()),
 		category("Tools", versionCommand(), completionCommand(), benchCommand(), serve.LogCommand()),
-		[]*cli.Command{hidden(messages.DeclareCommand()), hidden(messages.DeleteCommand())}, // These are older names of commands.
+		[]*cli.Command{hidden(amqpcommands.DeclareCommand()), hidden(amqpcommands.DeleteCommand())}, // These are older names of commands.
 	)
 }
 
@@ -130,17 +130,17 @@ func category(title string, commands ...*cli.Command) []*cli.Command {
 // queueCommand groups all operations on queues, as the commands "exchange" and "user" do for their
 // objects. `declare queue` and `delete queue` are older names for two of these operations.
 func queueCommand() *cli.Command {
-	list := manage.QueuesCommand()
+	list := apicommands.QueuesCommand()
 	list.Name = "list"
 	return &cli.Command{Name: "queue", Usage: "manage queues: declare, list, show, purge, delete", Subcommands: []*cli.Command{
-		named(messages.DeclareCommand(), "queue", "declare"), list, manage.QueueShowCommand(),
-		messages.PurgeCommand(), named(messages.DeleteCommand(), "queue", "delete"),
+		named(amqpcommands.DeclareCommand(), "queue", "declare"), list, apicommands.QueueShowCommand(),
+		amqpcommands.PurgeCommand(), named(amqpcommands.DeleteCommand(), "queue", "delete"),
 	}}
 }
 
 func exchangeCommand() *cli.Command {
 	return &cli.Command{Name: "exchange", Usage: "manage exchanges: declare, list, delete", Subcommands: []*cli.Command{
-		named(messages.DeclareCommand(), "exchange", "declare"), manage.ExchangeListCommand(), named(messages.DeleteCommand(), "exchange", "delete"),
+		named(amqpcommands.DeclareCommand(), "exchange", "declare"), apicommands.ExchangeListCommand(), named(amqpcommands.DeleteCommand(), "exchange", "delete"),
 	}}
 }
 

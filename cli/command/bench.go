@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/bench"
-	"github.com/mirrormq/mirrormq/cli/internal/address"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
@@ -55,7 +55,7 @@ func findAMQP(c *cli.Context) error {
 	if c.String("url") == "" {
 		return nil
 	}
-	urls, err := address.URLs(c.Context, c)
+	urls, err := brokerurl.URLs(c.Context, c)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/processors"
+	"github.com/mirrormq/mirrormq/internal/host/processors"
 )
 
 // The main goroutine stays on the first thread until Main has decided whether to re-execute the

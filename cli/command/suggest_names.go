@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/cli/internal/address"
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/manage"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/cli/internal/apicommands"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 const (
@@ -34,7 +34,7 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 		}
 		ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 		defer cancel()
-		urls, _ := brokers.Settle(ctx).Find(ctx, address.HTTP)
+		urls, _ := brokers.Settle(ctx).Find(ctx, brokerurl.HTTP)
 		for _, at := range urls {
 			a, err := api.New(at)
 			if err != nil {
@@ -51,19 +51,19 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 }
 
 // brokersAndVhost returns the brokers to query, or nil, and the command's vhost.
-func (s *suggester) brokersAndVhost() (*address.List, string) {
-	brokers, err := address.Choose(address.HTTP, s.given["url"], s.given["api"])
+func (s *suggester) brokersAndVhost() (*brokerurl.List, string) {
+	brokers, err := brokerurl.Choose(brokerurl.HTTP, s.given["url"], s.given["api"])
 	if err != nil {
 		return nil, ""
 	}
 	if s.flag("api") != nil {
 		return brokers, cmp.Or(s.given["vhost"], brokers.Vhost(), "/")
 	}
-	own, err := address.Choose(address.AMQP, s.given["url"], "")
+	own, err := brokerurl.Choose(brokerurl.AMQP, s.given["url"], "")
 	if err != nil {
 		return nil, ""
 	}
-	if own.Source == address.URLVariable && brokers.Source != address.APIVariable { // The command will use this login.
+	if own.Source == brokerurl.URLVariable && brokers.Source != brokerurl.APIVariable { // The command will use this login.
 		brokers = own
 	}
 	return brokers, cmp.Or(s.given["vhost"], own.Vhost(), "/")
@@ -93,13 +93,13 @@ func fetchNames(ctx context.Context, a *api.Client, things, vhost, prefix string
 	case "shovels":
 		err = a.Get(ctx, "parameters/shovel/"+url.PathEscape(vhost)+"?columns=name", &found)
 	case "brokers", "groups":
-		var cluster httpapi.Cluster
+		var cluster apitypes.Cluster
 		if err = a.Get(ctx, "cluster", &cluster); err != nil {
 			return nil, err
 		}
 		if things == "brokers" {
 			for i := range cluster.Brokers {
-				list = append(list, suggestion{cluster.Brokers[i].Name, manage.BrokerState(&cluster.Brokers[i])})
+				list = append(list, suggestion{cluster.Brokers[i].Name, apicommands.BrokerState(&cluster.Brokers[i])})
 			}
 			return list, nil
 		}

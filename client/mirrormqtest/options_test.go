@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 )
 
 func TestTheBrokersEventsAreLogged(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/certificates"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
 )
 
 // Config configures a Backbone. An optional field that is zero gets the default in its comment.

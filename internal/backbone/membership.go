@@ -3,8 +3,8 @@ package backbone
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/pulse"
-	"github.com/mirrormq/mirrormq/internal/starvation"
+	"github.com/mirrormq/mirrormq/internal/host/pulse"
+	"github.com/mirrormq/mirrormq/internal/host/starvation"
 )
 
 const (

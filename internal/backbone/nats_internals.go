@@ -20,7 +20,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/pulse"
+	"github.com/mirrormq/mirrormq/internal/host/pulse"
 )
 
 // This file holds all code that relies on internals of nats-server 2.15. The tests run the real

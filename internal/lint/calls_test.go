@@ -16,7 +16,7 @@ type banned struct {
 }
 
 // programs lists the user-facing packages, which may print and exit.
-var programs = []string{"cli", "bench", "internal/amqp/gen", "internal/launch/with", "internal/lint"}
+var programs = []string{"cli", "bench", "internal/wire/amqp/gen", "internal/host/launch/with", "internal/lint"}
 
 func everywhere(source) bool     { return true }
 func inTests(s source) bool      { return s.test }

@@ -23,13 +23,13 @@ var ours = []string{""}
 // over the network imports none of them.
 var brokerRooms = []string{
 	"broker", "queue", "log", "replicate", "elect",
-	"internal/topology", "internal/backbone", "internal/entry", "internal/backup",
+	"internal/model/topology", "internal/backbone", "internal/model/entry", "internal/model/backupfile",
 }
 
 var arrows = []forbidden{
-	{[]string{"internal/entry"}, ours, false, "entry is the lowest layer"},
-	{[]string{"internal/amqp"}, ours, true, "amqp is a codec and knows no broker"},
-	{[]string{"internal/figures", "internal/httpapi"}, brokerRooms, false, "the command line uses figures and httpapi without a broker"},
+	{[]string{"internal/model/entry"}, ours, false, "entry is the lowest layer"},
+	{[]string{"internal/wire/amqp"}, ours, true, "amqp is a codec and knows no broker"},
+	{[]string{"internal/model/figures", "internal/model/apitypes"}, brokerRooms, false, "the command line uses figures and apitypes without a broker"},
 	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "only the broker connects these packages"},
 	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "only the broker connects these packages"},
 	{[]string{"replicate"}, []string{"queue", "log", "elect"}, true, "only the broker connects these packages"},
@@ -40,7 +40,7 @@ var arrows = []forbidden{
 	},
 	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "a lower layer must not import a higher one"},
 	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},
-	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
+	{[]string{"queue", "internal/model/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }
 
 // harness lists the packages that drive whole brokers. They belong to a higher layer than package
@@ -57,10 +57,10 @@ var embedders = []string{"client/mirrormqtest"}
 // Pure packages have no I/O, clock, randomness or goroutine of their own. This map lists the imports
 // that are forbidden in each of them.
 var pure = map[string][]string{
-	"queue":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
-	"elect":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
-	"internal/topology": {"net", "os", "net/http", "math/rand", "math/rand/v2", "log/slog"},
-	"internal/entry":    {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
+	"queue":                   {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
+	"elect":                   {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
+	"internal/model/topology": {"net", "os", "net/http", "math/rand", "math/rand/v2", "log/slog"},
+	"internal/model/entry":    {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
 }
 
 func TestImportsFollowTheLayers(t *testing.T) {
@@ -118,7 +118,7 @@ func TestWithinMatchesSubdirectories(t *testing.T) {
 		{"queue", []string{"queue"}, true},
 		{"queue/model", []string{"log", "queue"}, true},
 		{"queues", []string{"queue"}, false},
-		{"internal/amqp/gen", []string{"internal/amqp"}, true},
+		{"internal/wire/amqp/gen", []string{"internal/wire/amqp"}, true},
 	}
 	for _, c := range cases {
 		if got := within(c.room, c.in...); got != c.want {

@@ -23,7 +23,7 @@ const root = "../.."
 // source is one parsed Go file.
 type source struct {
 	path    string // slash-separated, from the root: "queue/machine.go"
-	room    string // its directory: "queue", "internal/amqp"
+	room    string // its directory: "queue", "internal/wire/amqp"
 	test    bool
 	made    bool // generated, so exempt from the rules on length and wording
 	lines   int

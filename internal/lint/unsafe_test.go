@@ -12,8 +12,8 @@ var mayUseUnsafe = map[string]string{
 
 // mayReflect lists the packages that may use package reflect for more than DeepEqual, and why.
 var mayReflect = map[string]string{
-	"admin":    "converts between AMQP tables and JSON",
-	"protobuf": "creates messages of the caller's type",
+	"httpserver": "converts between AMQP tables and JSON",
+	"protobuf":   "creates messages of the caller's type",
 }
 
 // The packages unsafe and reflect can reach a library's private fields, which any new version of the

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/wrap"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
 // On and Off are the values of a switch, spelled as in the configuration file.
@@ -64,7 +64,7 @@ func Notices() map[string]string {
 	}
 	return map[string]string{
 		"help":            helpTexts()[""],
-		"version":         "rabbitmqadmin " + httpapi.FollowedRabbitMQ + "\n",
+		"version":         "rabbitmqadmin " + apitypes.FollowedRabbitMQ + "\n",
 		"bash_completion": "complete -o default -W '" + words + " " + joined(Options, " ", func(o Option) string { return o.Long }) + "' rabbitmqadmin\n",
 	}
 }

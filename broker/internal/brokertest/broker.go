@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // FirstGroup is the id of the first queue group.

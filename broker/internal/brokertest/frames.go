@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // RawFrame encodes a frame, valid or not.

@@ -14,10 +14,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // Guest is the login of the default administrator.
@@ -69,9 +69,9 @@ func Get[T any](t testing.TB, b *broker.Broker, path string) T {
 }
 
 // Queue returns a queue of the default vhost.
-func Queue(t testing.TB, b *broker.Broker, name string) httpapi.Queue {
+func Queue(t testing.TB, b *broker.Broker, name string) apitypes.Queue {
 	t.Helper()
-	return Get[httpapi.Queue](t, b, "queues/%2f/"+url.PathEscape(name))
+	return Get[apitypes.Queue](t, b, "queues/%2f/"+url.PathEscape(name))
 }
 
 // GroupOf returns the group that a queue is assigned to.
@@ -97,7 +97,7 @@ func AwaitEmpty(t testing.TB, b *broker.Broker, queue string) {
 func AwaitFormed(t testing.TB, b *broker.Broker) {
 	t.Helper()
 	wait.For(t, "the broker to know the members and use the newest format level", func() bool {
-		status := Get[httpapi.Cluster](t, b, "cluster")
+		status := Get[apitypes.Cluster](t, b, "cluster")
 		return status.FormatLevel == topology.FormatLevel && status.Brokers[0].State != ""
 	})
 }
@@ -135,7 +135,7 @@ func Decode[T any](t testing.TB, text string) (v T) {
 func MoveAll(t *testing.T, b *broker.Broker, from, to string) (moved int) {
 	for after := "0"; t.Context().Err() == nil; {
 		code, text := Try(t, b, Guest, "POST", "queues/%2f/"+from+"/messages/move", fmt.Sprintf(`{"to":%q,"after":%q}`, to, after))
-		var done httpapi.Moved
+		var done apitypes.Moved
 		err := json.Unmarshal([]byte(text), &done)
 		switch {
 		case code == 0:

@@ -8,27 +8,27 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // Status asks the given broker for its view of the cluster.
-func (c *Cluster) Status(at string) httpapi.Cluster {
+func (c *Cluster) Status(at string) apitypes.Cluster {
 	c.T.Helper()
-	return Get[httpapi.Cluster](c.T, c.Brokers[at], "cluster")
+	return Get[apitypes.Cluster](c.T, c.Brokers[at], "cluster")
 }
 
 // Member returns the status of the broker `name`, as the broker `at` sees it. It returns the zero
 // value if `at` knows no such member.
-func (c *Cluster) Member(at, name string) httpapi.Broker {
+func (c *Cluster) Member(at, name string) apitypes.Broker {
 	c.T.Helper()
 	for _, b := range c.Status(at).Brokers {
 		if b.Name == name {
 			return b
 		}
 	}
-	return httpapi.Broker{}
+	return apitypes.Broker{}
 }
 
 // Reaches reports whether the broker `at` is connected to the broker `name` and trusts it.
@@ -40,7 +40,7 @@ func (c *Cluster) Reaches(at, name string) bool {
 
 // Group asks the given broker for the status of a group. The broker omits a group from its status
 // while the group's loop is busy, so Group waits until the group is listed.
-func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
+func (c *Cluster) Group(at string, id entry.GroupID) (g apitypes.ClusterGroup) {
 	c.T.Helper()
 	c.Eventually(fmt.Sprintf("group %d to appear in the status of %s", id, at), func() bool {
 		for _, g = range c.Status(at).Groups {
@@ -56,7 +56,7 @@ func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
 // HasCopy reports whether a broker runs a copy of a group.
 func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 	c.T.Helper()
-	return c.Group(name, g).Role != httpapi.RoleNone
+	return c.Group(name, g).Role != apitypes.RoleNone
 }
 
 // Leader waits until all running brokers agree on a group's leader, and returns that leader. Any
@@ -122,7 +122,7 @@ func (c *Cluster) AwaitCopies(copies int) {
 	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
 		for _, name := range c.Running() {
 			for _, g := range c.Status(name).Groups {
-				if g.Kind == "queues" && (len(g.Members) != copies || g.Rebalance != nil || (g.Role != httpapi.RoleNone) != slices.Contains(g.Members, name)) {
+				if g.Kind == "queues" && (len(g.Members) != copies || g.Rebalance != nil || (g.Role != apitypes.RoleNone) != slices.Contains(g.Members, name)) {
 					return false
 				}
 			}
@@ -146,7 +146,7 @@ func (c *Cluster) IsRemoved(name, at string) bool {
 // Remove asks b1 to remove a broker, and waits until the removed broker has stopped.
 func (c *Cluster) Remove(name string) {
 	c.T.Helper()
-	c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)
+	c.Post("b1", "remove", apitypes.Member{Broker: name}, 200)
 	c.AwaitRemoval(name)
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Raw is an AMQP client that works frame by frame. It lets a test send frames that no client

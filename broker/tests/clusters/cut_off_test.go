@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Regression: a broker without a majority rejected correct passwords with 401, took 30 seconds to

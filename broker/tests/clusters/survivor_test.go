@@ -15,9 +15,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -36,7 +36,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		p.Publish("", fmt.Sprint("q", n%queues), fmt.Sprint(n/queues))
 	}
 	p.ExpectAcks(1, queues*each)
-	for _, q := range bt.Get[[]httpapi.Queue](t, c.Brokers["b1"], "queues") {
+	for _, q := range bt.Get[[]apitypes.Queue](t, c.Brokers["b1"], "queues") {
 		group[q.Name] = entry.GroupID(q.Group)
 	}
 	has := make(map[entry.GroupID]bool)

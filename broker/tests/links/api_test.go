@@ -9,16 +9,16 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // listedAs waits until the broker lists a link in the given state, and returns the link.
-func listedAs(t *testing.T, b *broker.Broker, name, state string) (found httpapi.Link) {
+func listedAs(t *testing.T, b *broker.Broker, name, state string) (found apitypes.Link) {
 	t.Helper()
 	wait.For(t, "link "+name+" to be "+state, func() bool {
-		for _, found = range bt.Get[[]httpapi.Link](t, b, "links") {
+		for _, found = range bt.Get[[]apitypes.Link](t, b, "links") {
 			if found.Name == name {
 				return found.State == state
 			}
@@ -41,7 +41,7 @@ func TestOnlyAdministratorsSeeTheSecretsOfLinks(t *testing.T) {
 	uri := "amqp://nobody:hunter2@" + b.AMQPAddr().String()
 	bt.Request(t, b, "u:u", "PUT", "parameters/shovel/%2f/s", `{"value":{"src-uri":"`+uri+`","src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}}`, 201)
 	bt.Request(t, b, "u:u", "PUT", "parameters/federation-upstream/%2f/north", `{"value":{"uri":"`+uri+`"}}`, 201)
-	if l := listedAs(t, b, "s", httpapi.LinkTerminated); l.Owner != "u" || l.Reason == "" {
+	if l := listedAs(t, b, "s", apitypes.LinkTerminated); l.Owner != "u" || l.Reason == "" {
 		t.Errorf("the link is %+v, want the owner u and a reason", l)
 	}
 	for _, path := range []string{"parameters", "parameters/shovel/%2f/s", "links", "shovels", "federation-links", "health/checks/links", "definitions"} {
@@ -54,7 +54,7 @@ func TestOnlyAdministratorsSeeTheSecretsOfLinks(t *testing.T) {
 		t.Errorf("putting the shown value back answers %s, want a failed validation", got)
 	}
 	report := bt.Request(t, b, bt.Guest, "POST", "definitions?report=true", `{"parameters":[`+shown+`]}`, 200)
-	if len(bt.Decode[httpapi.Imported](t, report).Passed) != 1 {
+	if len(bt.Decode[apitypes.Imported](t, report).Passed) != 1 {
 		t.Errorf("importing the shown value answers %s, want it passed over", report)
 	}
 	if got := bt.Request(t, b, bt.Guest, "GET", "parameters/shovel/%2f/s", "", 200); !strings.Contains(got, uri) {
@@ -69,26 +69,26 @@ func TestAnImportOwnsItsLinksAndRestartsNone(t *testing.T) {
 	const invalid = `{"vhost":"/","component":"shovel","name":"old","value":{"src-queue":"a"}}`
 	bt.Request(t, b, bt.Guest, "PUT", "parameters/shovel/%2f/old", invalid, 400)
 	bt.Request(t, b, "u:u", "POST", "definitions", `{"parameters":[`+invalid+","+definedShovel("/", "s")+`]}`, 204)
-	listedAs(t, b, "old", httpapi.LinkStopped)
-	first := listedAs(t, b, "s", httpapi.LinkRunning)
+	listedAs(t, b, "old", apitypes.LinkStopped)
+	first := listedAs(t, b, "s", apitypes.LinkRunning)
 
 	exported := bt.Request(t, b, bt.Guest, "GET", "definitions/%2f", "", 200)
-	if got := bt.Decode[httpapi.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", exported, 200)); got.Made != 0 {
+	if got := bt.Decode[apitypes.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", exported, 200)); got.Made != 0 {
 		t.Errorf("importing the export made %d changes, want none", got.Made)
 	}
-	if l := listedAs(t, b, "s", httpapi.LinkRunning); l.Owner != "u" || !l.Since.Equal(first.Since) {
+	if l := listedAs(t, b, "s", apitypes.LinkRunning); l.Owner != "u" || !l.Since.Equal(first.Since) {
 		t.Errorf("the link is %+v, want it to run as u since %v", l, first.Since)
 	}
 
 	bt.Request(t, b, bt.Guest, "DELETE", "users/u", "", 204)
-	listedAs(t, b, "s", httpapi.LinkStopped)
+	listedAs(t, b, "s", apitypes.LinkStopped)
 	if _, got := bt.Fetch(t, bt.Guest, "GET", "http://"+b.HTTPAddr().String()+"/metrics", ""); !strings.Contains(got, "mirrormq_links_down 2\n") {
 		t.Error("the metrics don't count the stopped links, want 2 links down")
 	}
 	if got := bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", exported, 200); !strings.Contains(got, "has no owner") {
 		t.Errorf("the import answers %s, want a warning about the stopped link", got)
 	}
-	if l := listedAs(t, b, "s", httpapi.LinkStopped); l.Owner != "" {
+	if l := listedAs(t, b, "s", apitypes.LinkStopped); l.Owner != "" {
 		t.Errorf("the link's owner is %q, want none: an import must not start a link that it leaves unchanged", l.Owner)
 	}
 }
@@ -103,7 +103,7 @@ func loadingShovel(t *testing.T) func(*broker.Config) {
 func TestLinksThatAreLoadedAtTheStartBelongToTheOperator(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, loadingShovel(t))
-	if l := listedAs(t, b, "s", httpapi.LinkRunning); l.Owner != topology.Operator {
+	if l := listedAs(t, b, "s", apitypes.LinkRunning); l.Owner != topology.Operator {
 		t.Errorf("the link's owner is %q, want the operator", l.Owner)
 	}
 	bt.Request(t, b, bt.Guest, "PUT", "users/"+topology.Operator, `{"password":"p","tags":""}`, 400)
@@ -114,6 +114,6 @@ func TestEveryBrokerListsALoadedLink(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, loadingShovel(t))
 	for _, b := range c.Brokers {
-		listedAs(t, b, "s", httpapi.LinkRunning)
+		listedAs(t, b, "s", apitypes.LinkRunning)
 	}
 }

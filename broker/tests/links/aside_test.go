@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -60,7 +60,7 @@ func TestAMessageThatCannotPassStaysAndStopsNoOther(t *testing.T) {
 		from.PublishRange("in", 50, 100)
 		from.put(`"src-queue":"in","dest-uri":%q,"dest-queue":"out","src-prefetch-count":20,"reconnect-delay":0`, to.uri())
 		bt.ExpectRange(t, deliveries, 0, 100)
-		from.await(httpapi.LinkRunning, c.why)
+		from.await(apitypes.LinkRunning, c.why)
 		wait.For(t, "the acks of the other messages", func() bool { return bt.Queue(t, from.broker, "in").Messages <= 1 })
 		bt.Request(t, from.broker, bt.Guest, http.MethodDelete, "parameters/shovel/%2F/s", "", 204)
 		wait.For(t, bt.BrokenPromise+"the message to return to the source", func() bool { return from.Messages("in") == 1 })
@@ -86,13 +86,13 @@ func TestAKeyWithoutAQueueKeepsItsOrderAndStopsNoOther(t *testing.T) {
 	r.put(`"src-queue":"in","dest-exchange":"amq.direct"`)
 	early := r.Subscribe("early")
 	bt.ExpectRange(t, early, 0, 30)
-	r.await(httpapi.LinkRunning, "routes the key 'late' to no queue")
+	r.await(apitypes.LinkRunning, "routes the key 'late' to no queue")
 	r.Bind("late", "late", "amq.direct")
 	send(30, 40)
 	bt.ExpectRange(t, early, 30, 40)
 	bt.ExpectRange(t, r.Subscribe("late"), 0, 40)
 	bt.AwaitEmpty(t, r.broker, "in")
-	if link := r.await(httpapi.LinkRunning, ""); link.Reason != "" {
+	if link := r.await(apitypes.LinkRunning, ""); link.Reason != "" {
 		t.Errorf("the reason is still %q, want none", link.Reason)
 	}
 }
@@ -107,7 +107,7 @@ func TestAShovelDoesNotDeleteItselfWhileAMessageStays(t *testing.T) {
 	r.put(keys, r.uri(), 4096)
 	deliveries := r.Subscribe("out")
 	bt.ExpectRange(t, deliveries, 0, 30)
-	r.await(httpapi.LinkRunning, "frame_max")
+	r.await(apitypes.LinkRunning, "frame_max")
 	r.put(keys, r.uri(), 16384)
 	expectWords(t, deliveries, "wide")
 	r.awaitDeleted()

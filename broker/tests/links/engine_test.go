@@ -6,7 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -17,10 +17,10 @@ func putLocalShovel(t *testing.T, b *broker.Broker) {
 }
 
 // awaitOnlyLink waits until the only link has the given state and runs on none of the given brokers.
-func awaitOnlyLink(t *testing.T, b *broker.Broker, state string, notOn ...string) (l httpapi.Link) {
+func awaitOnlyLink(t *testing.T, b *broker.Broker, state string, notOn ...string) (l apitypes.Link) {
 	t.Helper()
 	wait.For(t, "the link is "+state, func() bool {
-		all := bt.Get[[]httpapi.Link](t, b, "links")
+		all := bt.Get[[]apitypes.Link](t, b, "links")
 		if len(all) == 1 {
 			l = all[0]
 		}
@@ -42,21 +42,21 @@ func TestALinkContinuesAfterARestartButNotAfterARestore(t *testing.T) {
 	data := t.TempDir()
 	b := bt.StartIn(t, data)
 	putLocalShovel(t, b)
-	awaitOnlyLink(t, b, httpapi.LinkRunning)
+	awaitOnlyLink(t, b, apitypes.LinkRunning)
 	saved := bt.BackupOf(t, b, "")
 	bt.RestoreTo(t, b, "", saved, 200) // The shovel already exists and has an owner, but that causes no conflict.
 	bt.StopBroker(t, b)
 	b = bt.StartIn(t, data)
-	awaitOnlyLink(t, b, httpapi.LinkRunning)
+	awaitOnlyLink(t, b, apitypes.LinkRunning)
 	expectShovelled(t, b, "restarted")
 
 	restored, _ := bt.StartBroker(t)
 	bt.RestoreTo(t, restored, "", saved, 200)
-	if l := awaitOnlyLink(t, restored, httpapi.LinkStopped); !strings.Contains(l.Reason, "no owner") {
+	if l := awaitOnlyLink(t, restored, apitypes.LinkStopped); !strings.Contains(l.Reason, "no owner") {
 		t.Errorf("the reason is %q, want it to say that the link has no owner", l.Reason)
 	}
 	bt.Request(t, restored, bt.Guest, "POST", "links/%2F/shovel/s/restart", "", 204)
-	awaitOnlyLink(t, restored, httpapi.LinkRunning)
+	awaitOnlyLink(t, restored, apitypes.LinkRunning)
 	expectShovelled(t, restored, "restored")
 }
 
@@ -64,12 +64,12 @@ func TestALinkLeavesABrokerThatStopsServing(t *testing.T) {
 	c := bt.StartFormedCluster(t, 3)
 	at := c.Brokers["b3"]
 	putLocalShovel(t, at)
-	first := awaitOnlyLink(t, at, httpapi.LinkRunning).Node
+	first := awaitOnlyLink(t, at, apitypes.LinkRunning).Node
 	bt.Request(t, c.Brokers[first], bt.Guest, "PUT", "broker/settings", `{"clients":"stopped"}`, 204)
-	second := awaitOnlyLink(t, at, httpapi.LinkRunning, first).Node
+	second := awaitOnlyLink(t, at, apitypes.LinkRunning, first).Node
 	c.Stop(second)
 	// TestSimulatedShovelsLeaveADrainedOrStoppedBrokerAtOnce checks how soon the link moves.
-	wait.For(t, "the link to move to b3", func() bool { return bt.Get[[]httpapi.Link](t, at, "links")[0].Node == "b3" })
-	awaitOnlyLink(t, at, httpapi.LinkRunning)
+	wait.For(t, "the link to move to b3", func() bool { return bt.Get[[]apitypes.Link](t, at, "links")[0].Node == "b3" })
+	awaitOnlyLink(t, at, apitypes.LinkRunning)
 	expectShovelled(t, at, "moved")
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -28,7 +28,7 @@ func TestOneOfSeveralLinksToAClusterRunsAndTheOthersStandBy(t *testing.T) {
 			active = nil
 			waiting := 0
 			for _, l := range down.links() {
-				if lines[l.Upstream] == nil || l.State != httpapi.LinkRunning {
+				if lines[l.Upstream] == nil || l.State != apitypes.LinkRunning {
 					continue
 				} else if strings.HasPrefix(l.Reason, "stands by") {
 					waiting++
@@ -37,7 +37,7 @@ func TestOneOfSeveralLinksToAClusterRunsAndTheOthersStandBy(t *testing.T) {
 				}
 			}
 			return len(active) == 1 && waiting == len(lines)-1 &&
-				bt.Get[[]httpapi.Queue](t, up.broker, "queues/up")[0].Consumers == 1
+				bt.Get[[]apitypes.Queue](t, up.broker, "queues/up")[0].Consumers == 1
 		})
 		down.Bind("reader", key, "news")
 		wait.For(t, "the new key at the upstream", func() bool {
@@ -45,7 +45,7 @@ func TestOneOfSeveralLinksToAClusterRunsAndTheOthersStandBy(t *testing.T) {
 		})
 		up.tell(key)
 		expectWords(t, deliveries, key)
-		wait.For(t, "the link's ack", func() bool { return bt.Get[[]httpapi.Queue](t, up.broker, "queues/up")[0].Messages == 0 })
+		wait.For(t, "the link's ack", func() bool { return bt.Get[[]apitypes.Queue](t, up.broker, "queues/up")[0].Messages == 0 })
 		if len(lines) > 1 {
 			lines[active[0]].Break()
 			delete(lines, active[0])

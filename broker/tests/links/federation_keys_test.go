@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -24,7 +24,7 @@ func TestAnExchangeLinkWorksInEachAckMode(t *testing.T) {
 		down.federate("news", up.uri(), fmt.Sprintf(`,"ack-mode":%q,"prefetch-count":2`, mode))
 		up.tell("a b c d e")
 		expectWords(t, deliveries, "a b c d e")
-		if link := down.awaitLink(httpapi.LinkRunning, ""); link.ExactlyOnce != (mode == "on-confirm") {
+		if link := down.awaitLink(apitypes.LinkRunning, ""); link.ExactlyOnce != (mode == "on-confirm") {
 			t.Errorf("%s: exactly_once is %v, want it only with on-confirm", mode, link.ExactlyOnce)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -88,7 +88,7 @@ func TestAnIdleQueueLinkNoticesALostConnection(t *testing.T) {
 	down.Declare("jobs", nil)
 	down.federate("jobs", up.uriAt(line.Address()), "")
 	line.Break()
-	down.awaitLink(httpapi.LinkTerminated, "")
+	down.awaitLink(apitypes.LinkTerminated, "")
 	line.Heal()
 	up.PublishRange("jobs", 0, 3)
 	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)
@@ -100,7 +100,7 @@ func TestAQueueLinkFollowsItsQueueToANewLeader(t *testing.T) {
 	up, down := newSite(t, c.Brokers["b1"], "up"), newSite(t, c.Brokers["b1"], "down")
 	down.Declare("jobs", nil)
 	down.federate("jobs", "amqp:///up", "")
-	node := down.awaitLink(httpapi.LinkRunning, "").Node
+	node := down.awaitLink(apitypes.LinkRunning, "").Node
 	c.Transfer(bt.FirstGroup, c.Others(node, c.Leader(bt.FirstGroup))[0])
 	up.PublishRange("jobs", 0, 3)
 	bt.ExpectRange(t, down.Subscribe("jobs"), 0, 3)

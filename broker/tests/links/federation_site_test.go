@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -72,19 +72,19 @@ func (s *site) federate(name, uri, keys string) {
 	s.T.Helper()
 	s.putUpstream("source", uri, keys)
 	s.putPolicy("^"+name+"$", `"federation-upstream":"source"`)
-	s.awaitLink(httpapi.LinkRunning, "")
+	s.awaitLink(apitypes.LinkRunning, "")
 }
 
-func (s *site) links() []httpapi.Link {
+func (s *site) links() []apitypes.Link {
 	s.T.Helper()
-	return bt.Get[[]httpapi.Link](s.T, s.broker, "links/"+s.vhost)
+	return bt.Get[[]apitypes.Link](s.T, s.broker, "links/"+s.vhost)
 }
 
 // awaitLink waits until the site's only link is in the given state, and its reason contains the given
 // text.
-func (s *site) awaitLink(state, reason string) httpapi.Link {
+func (s *site) awaitLink(state, reason string) apitypes.Link {
 	s.T.Helper()
-	var list []httpapi.Link
+	var list []apitypes.Link
 	defer func() {
 		if s.T.Failed() {
 			s.T.Logf("the links are %+v", list)

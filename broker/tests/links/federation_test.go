@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -27,7 +27,7 @@ func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	expectWords(t, deliveries, "a.1 old")
 
 	line.Break()
-	down.awaitLink(httpapi.LinkTerminated, "")
+	down.awaitLink(apitypes.LinkTerminated, "")
 	up.tell("a.2 a.3")
 	bt.Must(t, down.QueueUnbind("reader", "old", "news", nil))
 	down.Bind("reader", "new", "news")
@@ -35,7 +35,7 @@ func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	const queue = "federation: news -> b1:down:news"
 	bt.Must(t, up.ExchangeDeclare(queue+" B", "fanout", true, true, true, false, nil))
 	line.Heal()
-	down.awaitLink(httpapi.LinkRunning, "")
+	down.awaitLink(apitypes.LinkRunning, "")
 	up.awaitKeys("a.*", "new")
 	up.tell("new")
 	expectWords(t, deliveries, "a.2 a.3 new")
@@ -84,8 +84,8 @@ func TestALinkDeclaresAgainWhatTheUpstreamHasLost(t *testing.T) {
 	bt.Must(t, up.ExchangeDelete("news", false, false))
 	_, err := up.QueueDelete(up.helpers("queues")[0], false, false, false)
 	bt.Must(t, err)
-	down.awaitLink(httpapi.LinkTerminated, "was deleted")
-	down.awaitLink(httpapi.LinkRunning, "")
+	down.awaitLink(apitypes.LinkTerminated, "was deleted")
+	down.awaitLink(apitypes.LinkRunning, "")
 	up.tell("again")
 	expectWords(t, deliveries, "again")
 }
@@ -143,7 +143,7 @@ func TestAPolicyForEverythingFederatesNoHelpers(t *testing.T) {
 		pair[0].putPolicy("^(?!amq[.])", `"federation-upstream-pattern":"^oth"`)
 	}
 	for _, s := range []*site{up, down, up} {
-		if l := s.awaitLink(httpapi.LinkRunning, ""); l.Name != "news" {
+		if l := s.awaitLink(apitypes.LinkRunning, ""); l.Name != "news" {
 			t.Errorf("the link federates %q, want news", l.Name)
 		}
 	}
@@ -176,9 +176,9 @@ func TestUserIDsPassOnlyWithTrust(t *testing.T) {
 	down.federate("news", up.uri(), "")
 	expectUser("")
 	down.putUpstream("source", up.uri(), `,"trust-user-id":true`)
-	down.awaitLink(httpapi.LinkTerminated, "set_user_tags guest administrator impersonator")
+	down.awaitLink(apitypes.LinkTerminated, "set_user_tags guest administrator impersonator")
 	down.change("PUT", "users/guest", `{"password":"guest","tags":"administrator,impersonator"}`)
-	down.awaitLink(httpapi.LinkRunning, "")
+	down.awaitLink(apitypes.LinkRunning, "")
 	expectUser("guest")
 }
 
@@ -191,12 +191,12 @@ func TestAClusterHasOneLinkAndOneUpstreamQueue(t *testing.T) {
 	down.Declare("reader", nil)
 	down.Bind("reader", "#", "news")
 	down.federate("news", "amqp://guest:guest@"+hub.AMQPAddr().String(), "") // The vhost defaults to the link's own.
-	first := down.awaitLink(httpapi.LinkRunning, "").Node
+	first := down.awaitLink(apitypes.LinkRunning, "").Node
 	up.tell("before")
 	c.Stop(first)
 	up.tell("during")
 	down = newSite(t, c.Brokers[c.Others(first)[0]], "shop")
-	down.awaitLink(httpapi.LinkRunning, "")
+	down.awaitLink(apitypes.LinkRunning, "")
 	up.tell("after")
 	expectWords(t, down.Subscribe("reader"), "before during after")
 	if queues := up.helpers("queues"); !slices.Equal(queues, []string{"federation: news -> b1"}) {
@@ -215,7 +215,7 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	// The same upstream gets another name and another address, while messages wait.
 	down.federate("news", up.uriAt(line.Address()), "")
 	line.Break()
-	down.awaitLink(httpapi.LinkTerminated, "")
+	down.awaitLink(apitypes.LinkTerminated, "")
 	up.tell("waiting")
 	other := up.proxy()
 	down.putUpstream("renamed", up.uriAt(other.Address()), "")
@@ -225,7 +225,7 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 
 	// The link is removed while the upstream is unreachable.
 	other.Break()
-	down.awaitLink(httpapi.LinkTerminated, "")
+	down.awaitLink(apitypes.LinkTerminated, "")
 	down.change("DELETE", "parameters/federation-upstream/VHOST/renamed", "")
 	other.Heal()
 	wait.For(t, "only the queue and the exchange that must never be deleted", func() bool {
@@ -240,7 +240,7 @@ func TestARenamedClusterEmptiesItsOldUpstreamQueue(t *testing.T) {
 	line, deliveries := up.proxy(), down.read("#")
 	down.federate("news", up.uriAt(line.Address()), "")
 	line.Break()
-	down.awaitLink(httpapi.LinkTerminated, "")
+	down.awaitLink(apitypes.LinkTerminated, "")
 	up.tell("first second")
 	down.change("PUT", "cluster-name", `{"name":"east"}`)
 	line.Heal()
@@ -265,15 +265,15 @@ func TestClustersWithEqualNamesAreToldWhatToType(t *testing.T) {
 	}
 	here, there := first.read("#"), second.read("#")
 	start(hub, hub)
-	hub.awaitLink(httpapi.LinkTerminated, "this same exchange")
+	hub.awaitLink(apitypes.LinkTerminated, "this same exchange")
 	start(first, hub)
-	first.awaitLink(httpapi.LinkTerminated, advice)
+	first.awaitLink(apitypes.LinkTerminated, advice)
 	hub.change("PUT", "cluster-name", `{"name":"hub"}`)
-	first.awaitLink(httpapi.LinkRunning, "")
+	first.awaitLink(apitypes.LinkRunning, "")
 	start(second, hub)
-	second.awaitLink(httpapi.LinkTerminated, advice)
+	second.awaitLink(apitypes.LinkTerminated, advice)
 	second.change("PUT", "cluster-name", `{"name":"east"}`)
-	second.awaitLink(httpapi.LinkRunning, "")
+	second.awaitLink(apitypes.LinkRunning, "")
 	hub.tell("one two")
 	expectWords(t, here, "one two")
 	expectWords(t, there, "one two")
@@ -312,11 +312,11 @@ func TestAnUpstreamGainsNoRightsFromASet(t *testing.T) {
 	down.change("PUT", set, members)
 	down.putPolicy("^news$", `"federation-upstream-set":"set"`)
 	bt.Request(t, down.broker, "u:u", "PUT", "parameters/federation-upstream/down/source", `{"value":{"uri":"amqp:///up"}}`, http.StatusCreated)
-	if l := down.awaitLink(httpapi.LinkTerminated, "refused"); l.Owner != "u" {
+	if l := down.awaitLink(apitypes.LinkTerminated, "refused"); l.Owner != "u" {
 		t.Errorf("the link's owner is %q, want u, who chose the URI", l.Owner)
 	}
 	bt.Request(t, down.broker, "reader:p", "PUT", set, members, http.StatusNoContent)
-	down.awaitLink(httpapi.LinkStopped, "different owners")
+	down.awaitLink(apitypes.LinkStopped, "different owners")
 }
 
 func TestInvalidFederationSettingsAreRefused(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // startMoveBroker starts a broker with the queues "from" and "to". The first holds n messages.
@@ -47,10 +47,10 @@ func holdMoves(t *testing.T, b *broker.Broker, hold bool) {
 }
 
 // awaitMoveEnd returns a move of the default vhost once it has ended.
-func awaitMoveEnd(t *testing.T, b *broker.Broker, name string) (m httpapi.Move) {
+func awaitMoveEnd(t *testing.T, b *broker.Broker, name string) (m apitypes.Move) {
 	t.Helper()
 	wait.For(t, "move "+name+" to end", func() bool {
-		m = bt.Get[httpapi.Move](t, b, "moves/%2f/"+name)
+		m = bt.Get[apitypes.Move](t, b, "moves/%2f/"+name)
 		return m.HasEnded()
 	})
 	return m
@@ -59,7 +59,7 @@ func awaitMoveEnd(t *testing.T, b *broker.Broker, name string) (m httpapi.Move) 
 func awaitMoveWaiting(t *testing.T, b *broker.Broker, name, why string) {
 	t.Helper()
 	wait.For(t, "move "+name+" to report: "+why, func() bool {
-		return strings.Contains(bt.Get[httpapi.Move](t, b, "moves/%2f/"+name).Waiting, why)
+		return strings.Contains(bt.Get[apitypes.Move](t, b, "moves/%2f/"+name).Waiting, why)
 	})
 }
 
@@ -76,8 +76,8 @@ func TestAMoveOutlivesItsBroker(t *testing.T) {
 	at := c.Brokers[c.Others(leader)[0]]
 	bt.Request(t, at, bt.Guest, "PUT", "moves/%2f/m", `{"queue":"from","to":"to"}`, 200)
 	awaitMoveWaiting(t, at, "m", "low on disk")
-	links := bt.Get[[]httpapi.Link](t, at, "links")
-	if len(links) != 1 || links[0].Kind != httpapi.LinkMove || links[0].Source.Queue != "from" || links[0].Destination.Queue != "to" {
+	links := bt.Get[[]apitypes.Link](t, at, "links")
+	if len(links) != 1 || links[0].Kind != apitypes.LinkMove || links[0].Source.Queue != "from" || links[0].Destination.Queue != "to" {
 		t.Fatalf("the links are %+v, want the move", links)
 	}
 	c.Stop(links[0].Node)
@@ -85,7 +85,7 @@ func TestAMoveOutlivesItsBroker(t *testing.T) {
 		holdMoves(t, b, false)
 	}
 	at = c.Brokers[c.Running()[0]]
-	if m := awaitMoveEnd(t, at, "m"); m.State != httpapi.MoveFinished || m.Moved != n || m.Waiting != "" {
+	if m := awaitMoveEnd(t, at, "m"); m.State != apitypes.MoveFinished || m.Moved != n || m.Waiting != "" {
 		t.Errorf("the move is %+v, want it finished with %d messages", m, n)
 	}
 	client = bt.NewClient(t, at)
@@ -93,7 +93,7 @@ func TestAMoveOutlivesItsBroker(t *testing.T) {
 		t.Fatalf(bt.BrokenPromise+"the queues hold %d and %d messages, want 0 and %d", from, to, n)
 	}
 	bt.ExpectRange(t, client.Subscribe("to"), 0, n)
-	if links := bt.Get[[]httpapi.Link](t, at, "links"); len(links) > 0 {
+	if links := bt.Get[[]apitypes.Link](t, at, "links"); len(links) > 0 {
 		t.Errorf("the links are %+v, want none after the move's end", links)
 	}
 }
@@ -107,11 +107,11 @@ func TestARetryLeavesItsOwnDeadLetters(t *testing.T) {
 	allAreDead := func() bool { return client.Messages("from") == n }
 	wait.For(t, "the dead letters", allAreDead)
 	bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/m", `{"queue":"from"}`, 200)
-	if m := awaitMoveEnd(t, b, "m"); m.State != httpapi.MoveFinished || m.Moved != n {
+	if m := awaitMoveEnd(t, b, "m"); m.State != apitypes.MoveFinished || m.Moved != n {
 		t.Errorf("the move is %+v, want it finished with %d messages", m, n)
 	}
 	wait.For(t, "the new dead letters", allAreDead)
-	if m := bt.Decode[httpapi.Move](t, bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/empty", `{"queue":"to"}`, 200)); m.State != httpapi.MoveFinished {
+	if m := bt.Decode[apitypes.Move](t, bt.Request(t, b, bt.Guest, "PUT", "moves/%2f/empty", `{"queue":"to"}`, 200)); m.State != apitypes.MoveFinished {
 		t.Errorf("the move out of an unused queue is %+v, want it finished at once", m)
 	}
 }
@@ -130,13 +130,13 @@ func TestMovesFollowTheRightsToTheirQueue(t *testing.T) {
 	}
 	bt.AddUser(t, b, "", ".*", "^from$", "management")
 	bt.Request(t, b, "u:u", "DELETE", "moves/%2f/guests", "", 200)
-	if m := awaitMoveEnd(t, b, "guests"); m.State != httpapi.MoveStopped || m.StoppedBy != "u" {
+	if m := awaitMoveEnd(t, b, "guests"); m.State != apitypes.MoveStopped || m.StoppedBy != "u" {
 		t.Errorf("the move is %+v, want it stopped by u", m)
 	}
 
 	bt.Request(t, b, "u:u", "PUT", "moves/%2f/revoked", request, 200)
 	bt.AddUser(t, b, "", "^$", "^from$", "management")
-	if m := awaitMoveEnd(t, b, "revoked"); m.State != httpapi.MoveFailed || m.ErrorStatus != 401 || !strings.Contains(m.Error, "amq.default") {
+	if m := awaitMoveEnd(t, b, "revoked"); m.State != apitypes.MoveFailed || m.ErrorStatus != 401 || !strings.Contains(m.Error, "amq.default") {
 		t.Errorf("the move is %+v, want it to fail for lack of the right to write", m)
 	}
 
@@ -147,7 +147,7 @@ func TestMovesFollowTheRightsToTheirQueue(t *testing.T) {
 	awaitMoveWaiting(t, b, "adopted", "was deleted")
 	holdMoves(t, b, false)
 	bt.Request(t, b, bt.Guest, "DELETE", "moves/%2f/dropped", "", 200)
-	if m := awaitMoveEnd(t, b, "dropped"); m.State != httpapi.MoveStopped || client.Messages("from") != 3 {
+	if m := awaitMoveEnd(t, b, "dropped"); m.State != apitypes.MoveStopped || client.Messages("from") != 3 {
 		t.Errorf("the move without an owner is %+v, want it stopped, and all messages in the source", m)
 	}
 	bt.Request(t, b, bt.Guest, "POST", "links/%2f/move/adopted/restart", "", 204)
@@ -164,7 +164,7 @@ func TestAMoveEndsWithItsQueue(t *testing.T) {
 	awaitMoveWaiting(t, b, "m", "low on disk")
 	bt.Request(t, b, bt.Guest, "DELETE", "queues/%2f/from", "", 204)
 	client.Declare("from", nil)
-	if m := awaitMoveEnd(t, b, "m"); m.State != httpapi.MoveFailed || m.ErrorStatus != 404 {
+	if m := awaitMoveEnd(t, b, "m"); m.State != apitypes.MoveFailed || m.ErrorStatus != 404 {
 		t.Errorf("the move is %+v, want it to fail although a new queue has the same name", m)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -62,11 +62,11 @@ func (r *onceRig) shovelTo(kind, name string) {
 	bt.Request(r.t, r.destination, cmp.Or(r.owner, bt.Guest), http.MethodPut, "parameters/shovel/%2F/once", value, http.StatusCreated, http.StatusNoContent)
 }
 
-func (r *onceRig) awaitRunning() (link httpapi.Link) {
+func (r *onceRig) awaitRunning() (link apitypes.Link) {
 	r.t.Helper()
 	wait.For(r.t, "the shovel to run", func() bool {
-		link = bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0]
-		return link.State == httpapi.LinkRunning
+		link = bt.Get[[]apitypes.Link](r.t, r.destination, "links")[0]
+		return link.State == apitypes.LinkRunning
 	})
 	return link
 }
@@ -182,7 +182,7 @@ func TestOtherMessagesAreNeverTakenForDuplicates(t *testing.T) {
 				r.owner = "u:u"
 				r.shovelTo("queue", "out")
 				wait.For(r.t, "the new owner", func() bool {
-					return bt.Get[[]httpapi.Link](r.t, r.destination, "links")[0].Owner == "u"
+					return bt.Get[[]apitypes.Link](r.t, r.destination, "links")[0].Owner == "u"
 				})
 			}
 		}, "out", "a b a b c d"},

@@ -9,7 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -18,11 +18,11 @@ import (
 var fragile = amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(0)}
 
 // awaitFailures waits until a link has failed n more times for the given reason.
-func awaitFailures(t *testing.T, n int, reason string, await func(state, reason string) httpapi.Link) {
+func awaitFailures(t *testing.T, n int, reason string, await func(state, reason string) apitypes.Link) {
 	t.Helper()
 	for range n {
-		last := await(httpapi.LinkTerminated, reason).LastErrorAt
-		wait.For(t, "the next failure", func() bool { return await(httpapi.LinkTerminated, reason).LastErrorAt.After(last) })
+		last := await(apitypes.LinkTerminated, reason).LastErrorAt
+		wait.For(t, "the next failure", func() bool { return await(apitypes.LinkTerminated, reason).LastErrorAt.After(last) })
 	}
 }
 
@@ -41,12 +41,12 @@ func TestAMissingExchangeUsesUpNoMessageAndStopsNoOther(t *testing.T) {
 		from.change("PUT", "parameters/shovel/VHOST/s", fmt.Sprintf(
 			`{"value":{"src-uri":%q,"src-queue":"in","dest-uri":%q,"ack-mode":%q,"reconnect-delay":0.1}}`, from.uri(), to.uri(), mode))
 		expectWords(t, deliveries, "a b c")
-		from.awaitLink(httpapi.LinkTerminated, "no exchange 'rare'")
+		from.awaitLink(apitypes.LinkTerminated, "no exchange 'rare'")
 		if mode == "on-confirm" { // Without confirms, the new exchange would drop messages until it has its binding.
 			to.DeclareExchange("rare", "fanout")
 			to.Bind("reader", "", "rare")
 			expectWords(t, deliveries, "first second")
-			from.awaitLink(httpapi.LinkRunning, "")
+			from.awaitLink(apitypes.LinkRunning, "")
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestAShovelKeepsItsMessagesWhileItsDestinationFails(t *testing.T) {
 	r.PublishRange("fragile", 0, 100)
 	bt.AddUser(t, r.broker, ".*", "^$", ".*")
 	r.put(`"src-queue":"fragile","dest-uri":"amqp://u:u@%s","dest-queue":"out","src-delete-after":100`, line.Address())
-	r.await(httpapi.LinkTerminated, "refused for user 'u'")
+	r.await(apitypes.LinkTerminated, "refused for user 'u'")
 	line.Break()
 	awaitFailures(t, 2, "destination", r.await)
 	bt.AddUser(t, r.broker, ".*", ".*", ".*")

@@ -13,10 +13,10 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // shovelRig is a broker with a client, and with the queue "in".
@@ -49,7 +49,7 @@ func (r *shovelRig) put(keys string, args ...any) {
 }
 
 // await waits until the shovel reports the given state, with a reason that contains the given text.
-func (r *shovelRig) await(state, reason string) (link httpapi.Link) {
+func (r *shovelRig) await(state, reason string) (link apitypes.Link) {
 	r.T.Helper()
 	defer func() {
 		if r.T.Failed() {
@@ -57,7 +57,7 @@ func (r *shovelRig) await(state, reason string) (link httpapi.Link) {
 		}
 	}()
 	wait.For(r.T, fmt.Sprintf("the state %s with the reason %q", state, reason), func() bool {
-		if list := bt.Get[[]httpapi.Link](r.T, r.broker, "links"); len(list) == 1 {
+		if list := bt.Get[[]apitypes.Link](r.T, r.broker, "links"); len(list) == 1 {
 			link = list[0]
 		}
 		return link.State == state && strings.Contains(link.Reason, reason)
@@ -142,7 +142,7 @@ func TestAShovelBetweenExchangesRewritesMessages(t *testing.T) {
 	r.Bind("in", "wanted", "amq.direct")
 	r.put(`"src-uri":%q,"src-exchange":"amq.topic","src-exchange-key":"#","dest-exchange":"amq.direct",
 		"add-forward-headers":true,"publish-properties":{"app_id":"new","user_id":"","priority":3}`, r.uri())
-	r.await(httpapi.LinkRunning, "")
+	r.await(apitypes.LinkRunning, "")
 	r.Send("amq.topic", "unwanted", amqp091.Publishing{})
 	r.Send("amq.topic", "wanted", amqp091.Publishing{AppId: "old", UserId: "guest", Headers: amqp091.Table{"x-shovelled": []any{"earlier"}}})
 	d := bt.Next(t, r.Subscribe("in"))
@@ -159,7 +159,7 @@ func TestAShovelWaitsForAFullQueue(t *testing.T) {
 	r := newShovelRig(t)
 	r.PublishRange("in", 0, 60)
 	r.put(`"src-queue":"in","dest-queue":"out","dest-queue-args":{"x-max-length":20,"x-overflow":"reject-publish"}`)
-	if link := r.await(httpapi.LinkRunning, "is full"); link.Passed != 20 {
+	if link := r.await(apitypes.LinkRunning, "is full"); link.Passed != 20 {
 		t.Errorf("%d messages have passed, want 20", link.Passed)
 	}
 	bt.Must(t, r.Qos(3, 0, false))
@@ -190,9 +190,9 @@ func TestAShovelContinuesWhenItsSourceIsDeleted(t *testing.T) {
 	t.Parallel()
 	r := newShovelRig(t)
 	r.put(`"src-queue":"in","src-predeclared":true,"dest-queue":"out"`)
-	r.await(httpapi.LinkRunning, "")
+	r.await(apitypes.LinkRunning, "")
 	bt.ValueOf[int](t)(r.QueueDelete("in", false, false, false))
-	r.await(httpapi.LinkTerminated, "no queue 'in'")
+	r.await(apitypes.LinkTerminated, "no queue 'in'")
 	r.Declare("in", nil)
 	r.PublishRange("in", 0, 3)
 	bt.ExpectRange(t, r.Subscribe("out"), 0, 3)
@@ -246,12 +246,12 @@ func TestAShovelSaysWhyItFails(t *testing.T) {
 		"amqps://u:secret@" + address:                                          "TLS handshake",
 	} {
 		r.put(`"src-queue":"in","dest-uri":%q,"dest-queue":"out"`, uri)
-		if link := r.await(httpapi.LinkTerminated, why); !strings.HasPrefix(link.Reason, "destination amqp") || strings.Contains(fmt.Sprint(link), "secret") {
+		if link := r.await(apitypes.LinkTerminated, why); !strings.HasPrefix(link.Reason, "destination amqp") || strings.Contains(fmt.Sprint(link), "secret") {
 			t.Errorf("got the status %+v, want it to name the destination without the password", link)
 		}
 	}
 	r.put(`"src-queue":"in","dest-queue":"absent","dest-predeclared":true`)
-	r.await(httpapi.LinkTerminated, "no queue 'absent'")
+	r.await(apitypes.LinkTerminated, "no queue 'absent'")
 }
 
 func TestALocalEndFollowsItsOwnersPermissions(t *testing.T) {
@@ -261,10 +261,10 @@ func TestALocalEndFollowsItsOwnersPermissions(t *testing.T) {
 	r.as = "u:u"
 	r.put(`"src-uri":"amqp://guest:guest@","src-queue":"in","dest-queue":"out"`)
 	for i, revoked := range [][2]string{{".*", "^$"}, {"^$", ".*"}} {
-		r.await(httpapi.LinkRunning, "")
+		r.await(apitypes.LinkRunning, "")
 		bt.AddUser(t, r.broker, ".*", revoked[0], revoked[1], "policymaker")
 		r.PublishRange("in", i, i+1)
-		r.await(httpapi.LinkTerminated, "refused for user 'u'")
+		r.await(apitypes.LinkTerminated, "refused for user 'u'")
 		if n := r.Messages("out"); n != i {
 			t.Fatalf("the destination has %d messages, want %d", n, i)
 		}
@@ -283,9 +283,9 @@ func TestABlockedShovelHoldsFewMessagesAndStops(t *testing.T) {
 		from.PublishConfirmed("in", amqp091.Publishing{MessageId: fmt.Sprint(i), Body: make([]byte, size)})
 	}
 	from.put(`"src-queue":"in","dest-uri":"amqp://%s","dest-exchange":"amq.direct"`, blocked.AMQPAddr())
-	from.await(httpapi.LinkRunning, "blocks publishers")
+	from.await(apitypes.LinkRunning, "blocks publishers")
 	read := func() (most uint64) {
-		for _, c := range bt.Get[[]httpapi.Connection](t, from.broker, "connections") {
+		for _, c := range bt.Get[[]apitypes.Connection](t, from.broker, "connections") {
 			most = max(most, c.BytesOut)
 		}
 		return most
@@ -325,9 +325,9 @@ func TestAShovelUsesTheTLSOptionsOfItsURI(t *testing.T) {
 	} {
 		r.put(`"src-queue":"in","dest-uri":"amqps://%s?%s","dest-queue":"out%d"`, r.broker.AMQPSAddr(), c.query, i)
 		if c.why == "" {
-			r.await(httpapi.LinkRunning, "")
+			r.await(apitypes.LinkRunning, "")
 		} else {
-			r.await(httpapi.LinkTerminated, c.why)
+			r.await(apitypes.LinkTerminated, c.why)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -17,14 +17,14 @@ func TestAnotherBrokerSeesUnroutablePublishes(t *testing.T) {
 	cluster := bt.StartFormedCluster(t, 3)
 	others := cluster.Others(cluster.PreferredLeader(1))
 	c, asked := bt.NewClient(t, cluster.Brokers[others[0]]), cluster.Brokers[others[1]]
-	var found []httpapi.Attention
+	var found []apitypes.Attention
 	wait.For(t, "the publishes are reported, and the history has them", func() bool {
 		c.Send("amq.direct", "typo", amqp091.Publishing{})
-		found = bt.Get[[]httpapi.Attention](t, asked, "attention")
-		h := bt.Get[httpapi.History](t, asked, "history/%2f")
+		found = bt.Get[[]apitypes.Attention](t, asked, "attention")
+		h := bt.Get[apitypes.History](t, asked, "history/%2f")
 		return len(found) > 0 && slices.ContainsFunc(h.Unroutable, func(rate float64) bool { return rate > 0 })
 	})
-	if found[0].Reason != httpapi.ReasonUnroutable {
+	if found[0].Reason != apitypes.ReasonUnroutable {
 		t.Fatalf("the findings are %+v, want unroutable publishes", found)
 	}
 	if got := found[0].Cases[0]; *got.Exchange != "amq.direct" || *got.RoutingKey != "typo" || got.Channel.Node != others[0] {

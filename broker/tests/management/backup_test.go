@@ -18,8 +18,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/backup"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -76,7 +76,7 @@ func TestBackupOfQueuesThatMoveInOppositeDirections(t *testing.T) {
 	var saved []byte
 	c.Eventually("the former groups to remove the messages that they have passed on", func() bool {
 		saved = bt.BackupOf(t, b, "")
-		return bt.ValueOf[*backup.Reader](t)(backup.NewReader(bytes.NewReader(saved))).Head.Messages <= uint64(3*len(queues))
+		return bt.ValueOf[*backupfile.Reader](t)(backupfile.NewReader(bytes.NewReader(saved))).Head.Messages <= uint64(3*len(queues))
 	})
 	restored, _ := bt.StartBroker(t)
 	bt.RestoreTo(t, restored, "", saved, 200)
@@ -212,7 +212,7 @@ func TestConflictingRestoreChangesNothing(t *testing.T) {
 	bt.RestoreTo(t, to, "?vhost=%2f&queue=nowhere", saved, 404)
 	bt.Request(t, from, bt.Guest, "GET", "backup?vhost=nowhere", "", 404)
 	bt.Request(t, from, bt.Guest, "GET", "backup?vhost=%2f&queue=nowhere", "", 404)
-	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", []byte("something else"), 400), backup.ErrNoBackup.Error())
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", []byte("something else"), 400), backupfile.ErrNoBackup.Error())
 }
 
 // If a restore finds damage in the backup, the restore deletes the queues that it has created. So the
@@ -310,9 +310,9 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 // numbersIn returns the bodies in each queue of a backup, as numbers.
 func numbersIn(t testing.TB, saved []byte) map[string][]int {
 	t.Helper()
-	r := bt.ValueOf[*backup.Reader](t)(backup.NewReader(bytes.NewReader(saved)))
+	r := bt.ValueOf[*backupfile.Reader](t)(backupfile.NewReader(bytes.NewReader(saved)))
 	queues := make(map[string][]int)
-	var m backup.Message
+	var m backupfile.Message
 	for {
 		err := r.Next(&m)
 		if errors.Is(err, io.EOF) {

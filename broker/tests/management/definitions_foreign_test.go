@@ -7,7 +7,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func TestDefinitionsOfLavinMQKeepTheirPoliciesAndDelayedExchanges(t *testing.T) {
@@ -31,7 +31,7 @@ func TestDefinitionsOfLavinMQKeepTheirPoliciesAndDelayedExchanges(t *testing.T) 
 func TestAnImportWarnsOfDeadLettersThatPassADelayedExchange(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
-	done := bt.Decode[httpapi.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", `{
+	done := bt.Decode[apitypes.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions/%2f?report=true", `{
 "policies":[{"name":"p","pattern":"^p","definition":{"dead-letter-exchange":"front"}}],
 "exchanges":[{"name":"later","type":"x-delayed-message","arguments":{"x-delayed-type":"fanout"}},{"name":"middle","type":"fanout"},
   {"name":"front","type":"direct","arguments":{"alternate-exchange":"middle"}},{"name":"plain","type":"fanout"}],

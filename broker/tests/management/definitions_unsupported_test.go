@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 const withUnsupported = `{
@@ -31,7 +31,7 @@ func TestImportSkipsUnsupportedObjectsOnlyOnRequest(t *testing.T) {
 	bt.Request(t, b, bt.Guest, "POST", "definitions", withUnsupported, 400)
 	bt.Request(t, b, bt.Guest, "GET", "vhosts/v", "", 404)
 
-	done := bt.Decode[httpapi.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions?skip-unsupported=true", withUnsupported, 200))
+	done := bt.Decode[apitypes.Imported](t, bt.Request(t, b, bt.Guest, "POST", "definitions?skip-unsupported=true", withUnsupported, 200))
 	want := []string{
 		"tracing of vhost 'v'", "default_queue_type of vhost 'v'", "user 'odd': ", "queue 'events' in 'v': MirrorMQ has no streams",
 		`exchange 'later' in 'v': MirrorMQ has no exchanges of type "x-jms-topic"`, "policy 'behind' in 'v': MirrorMQ does not support the syntax of its regular expression; " +

@@ -10,8 +10,8 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/figures"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -21,9 +21,9 @@ func TestDelayedMessagesAreListedCancelledAndReleased(t *testing.T) {
 	b, _ := bt.StartBroker(t)
 	bt.AwaitFormed(t, b)
 	c, tomorrow := bt.NewClient(t, b), time.Now().Add(24*time.Hour).UnixMilli()
-	post := func(verb, body string, want uint64) httpapi.DelaysEnded {
+	post := func(verb, body string, want uint64) apitypes.DelaysEnded {
 		t.Helper()
-		done := bt.Decode[httpapi.DelaysEnded](t, bt.Request(t, b, bt.Guest, "POST", path+"/"+verb, body, 200))
+		done := bt.Decode[apitypes.DelaysEnded](t, bt.Request(t, b, bt.Guest, "POST", path+"/"+verb, body, 200))
 		if done.Messages != want {
 			t.Fatalf("%s %s changed %d messages, want %d", verb, body, done.Messages, want)
 		}
@@ -46,11 +46,11 @@ func TestDelayedMessagesAreListedCancelledAndReleased(t *testing.T) {
 	}
 	wait.For(t, "both messages pause", func() bool { return bt.Queue(t, b, "q").Delayed == 2 })
 	delay(bt.Texts("one two three")...)
-	list := bt.Get[httpapi.Browsed](t, b, path).Messages
+	list := bt.Get[apitypes.Browsed](t, b, path).Messages
 	if len(list) != 5 || list[2].Payload != "one" || list[2].State != "delayed" || list[2].Due < tomorrow-1 || list[0].Due >= tomorrow {
 		t.Fatalf("the list is %+v, want two paused messages, and three for tomorrow", list)
 	}
-	if v := bt.Get[httpapi.Vhost](t, b, "vhosts/%2f"); v.Delayed != 5 || v.Messages != 5 {
+	if v := bt.Get[apitypes.Vhost](t, b, "vhosts/%2f"); v.Delayed != 5 || v.Messages != 5 {
 		t.Errorf("the vhost has %d delayed messages of %d, want 5 of 5", v.Delayed, v.Messages)
 	}
 	for _, body := range []string{`{}`, `{"ids":[]}`, `{"match":"one","all":true}`, `{"ids":["1"]}`} {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func TestTheHTTPAPIRoutesByCCAndBCC(t *testing.T) {
@@ -52,8 +52,8 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 		t.Fatalf("Get returned found = %v and error %v, want a message", ok, err)
 	}
 	for _, name := range []string{leader, c.Others(leader)[0]} {
-		look := func(query string) httpapi.Browsed {
-			return bt.Decode[httpapi.Browsed](t, bt.Request(t, c.Brokers[name], bt.Guest, http.MethodGet, "queues/%2f/q/messages"+query, "", 200))
+		look := func(query string) apitypes.Browsed {
+			return bt.Decode[apitypes.Browsed](t, bt.Request(t, c.Brokers[name], bt.Guest, http.MethodGet, "queues/%2f/q/messages"+query, "", 200))
 		}
 		all := look("?truncate=11")
 		var shown []string
@@ -113,9 +113,9 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 		return strings.Contains(bt.Request(t, c.Brokers["b1"], bt.Guest, "GET", "queues/%2f/dead", "", 200), `"messages":7`)
 	})
 	bt.ValueOf[int](t)(ch.QueueDelete("lost", false, false, false))
-	retry := func(path, body string) httpapi.Moved {
+	retry := func(path, body string) apitypes.Moved {
 		t.Helper()
-		return bt.Decode[httpapi.Moved](t, bt.Request(t, c.Brokers["b2"], bt.Guest, "POST", "queues/%2f/dead/messages/"+path, body, 200))
+		return bt.Decode[apitypes.Moved](t, bt.Request(t, c.Brokers["b2"], bt.Guest, "POST", "queues/%2f/dead/messages/"+path, body, 200))
 	}
 	if done := retry("retry", `{"match":"ONE 2"}`); done.Moved != 1 || done.WithoutQueue != 0 || done.Next != nil {
 		t.Errorf("retrying one match returned %+v, want 1 moved", done)
@@ -130,8 +130,8 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 			t.Errorf(bt.BrokenPromise+"queue %s has %v, want its 2 messages with their original routing and headers", name, all)
 		}
 	}
-	left := bt.Decode[httpapi.Browsed](t, bt.Request(t, c.Brokers["b2"], bt.Guest, "GET", "queues/%2f/dead/messages", "", 200))
-	never := slices.IndexFunc(left.Messages, func(m httpapi.BrowsedMessage) bool { return m.Payload == "never died" })
+	left := bt.Decode[apitypes.Browsed](t, bt.Request(t, c.Brokers["b2"], bt.Guest, "GET", "queues/%2f/dead/messages", "", 200))
+	never := slices.IndexFunc(left.Messages, func(m apitypes.BrowsedMessage) bool { return m.Payload == "never died" })
 	if len(left.Messages) != 3 || never < 0 {
 		t.Fatalf("the remaining messages are %+v, want 3, including the one that never died", left)
 	}
@@ -197,9 +197,9 @@ func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 	declare("full", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"})
 	declare("dying", amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "from"})
 	publishAll(t, ch, "", "from", "a", "b", "c", "d", "e")
-	move := func(to string) httpapi.Moved {
+	move := func(to string) apitypes.Moved {
 		t.Helper()
-		return bt.Decode[httpapi.Moved](t, bt.Request(t, b, bt.Guest, "POST", "queues/%2f/from/messages/move", fmt.Sprintf(`{"to":%q}`, to), 200))
+		return bt.Decode[apitypes.Moved](t, bt.Request(t, b, bt.Guest, "POST", "queues/%2f/from/messages/move", fmt.Sprintf(`{"to":%q}`, to), 200))
 	}
 	if done := move("full"); done.Moved != 2 || done.Refused != 3 {
 		t.Errorf("moving messages to a full queue returned %+v, want 2 moved and 3 refused", done)
@@ -208,7 +208,7 @@ func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 		t.Errorf("moving messages to a full dead-lettering queue returned %+v, want 1 moved and 2 refused", done)
 	}
 	count := func(name string) uint64 {
-		return bt.Decode[httpapi.Queue](t, bt.Request(t, b, bt.Guest, "GET", "queues/%2f/"+name, "", 200)).Messages
+		return bt.Decode[apitypes.Queue](t, bt.Request(t, b, bt.Guest, "GET", "queues/%2f/"+name, "", 200)).Messages
 	}
 	c.Eventually("the dead letters to arrive", func() bool { return count("from") == 2 && count("dying") == 1 && count("full") == 2 })
 	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare("mine", false, false, true, false, nil))

@@ -12,15 +12,15 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/figures"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // expectCounts waits until the API has the wanted counts for a queue.
 func expectCounts(t *testing.T, b *broker.Broker, queue string, removed figures.Removed, fates figures.Fates) {
 	t.Helper()
-	var q httpapi.Queue
+	var q apitypes.Queue
 	defer func() {
 		if t.Failed() {
 			t.Logf("%s has the counts %v and %v, want %v and %v", queue, q.Removed, q.Fates, removed, fates)
@@ -166,9 +166,9 @@ func TestEachDeadLetterIsCountedAsDeliveredOrDiscarded(t *testing.T) {
 		}
 	}
 	expectFindings(t, b, map[string]string{
-		httpapi.ReasonDiscarding:     "typo no_such_exchange, missing no_such_exchange, own keys no_route, wrong key no_route, cycle cycle, full target_full",
-		httpapi.ReasonBrokenExchange: "missing no_such_exchange, typo no_such_exchange, unbound no_route, wrong key no_route",
-		httpapi.ReasonNoConsumers:    "two dead letters, small dead letters",
+		apitypes.ReasonDiscarding:     "typo no_such_exchange, missing no_such_exchange, own keys no_route, wrong key no_route, cycle cycle, full target_full",
+		apitypes.ReasonBrokenExchange: "missing no_such_exchange, typo no_such_exchange, unbound no_route, wrong key no_route",
+		apitypes.ReasonNoConsumers:    "two dead letters, small dead letters",
 	})
 }
 
@@ -183,7 +183,7 @@ func expectFindings(t *testing.T, b *broker.Broker, want map[string]string) {
 	}()
 	wait.For(t, "the wanted findings", func() bool {
 		got = map[string]string{}
-		for _, a := range bt.Get[[]httpapi.Attention](t, b, "attention") {
+		for _, a := range bt.Get[[]apitypes.Attention](t, b, "attention") {
 			var cases []string
 			for _, c := range a.Cases {
 				if c.DeadLetters {

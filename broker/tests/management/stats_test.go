@@ -6,8 +6,8 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestEachQueueDeletionIsCountedOnce(t *testing.T) {
@@ -18,7 +18,7 @@ func TestEachQueueDeletionIsCountedOnce(t *testing.T) {
 		c.Declare(name, bt.DurableQueue)
 		bt.Call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: name})
 	}
-	if n := bt.Get[httpapi.Overview](t, b, "overview").ChurnRates.QueuesDeleted; n != 3 {
+	if n := bt.Get[apitypes.Overview](t, b, "overview").ChurnRates.QueuesDeleted; n != 3 {
 		t.Errorf("%d deletions were counted, want 3", n)
 	}
 }

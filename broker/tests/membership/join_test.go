@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // Two brokers join a cluster of three while clients publish and consume. The new brokers get their
@@ -51,7 +51,7 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c.AwaitCopies(3)
 	publish()
 	c.Eventually("the preferred brokers to lead the queue groups", func() bool {
-		return !slices.ContainsFunc(c.Status("b1").Groups, func(g httpapi.ClusterGroup) bool { return g.Kind == "queues" && g.Leader != g.Preferred })
+		return !slices.ContainsFunc(c.Status("b1").Groups, func(g apitypes.ClusterGroup) bool { return g.Kind == "queues" && g.Leader != g.Preferred })
 	})
 	c.Stop("b4", "b5")
 	c.Start("b4", "b5")
@@ -91,7 +91,7 @@ func TestJoinExplainsRefusals(t *testing.T) {
 			t.Errorf("%s: got %v, want an error with %q", test.what, err, test.want)
 		}
 	}
-	if m := c.Status("b1"); len(m.Brokers) != 3 || slices.ContainsFunc(m.Brokers, func(b httpapi.Broker) bool { return b.State != "active" || !b.Running || b.DataLost }) {
+	if m := c.Status("b1"); len(m.Brokers) != 3 || slices.ContainsFunc(m.Brokers, func(b apitypes.Broker) bool { return b.State != "active" || !b.Running || b.DataLost }) {
 		t.Errorf("the members are %+v, want the 3 active founders", m.Brokers)
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // While clients publish, a broker is drained, stopped, started and given its share of copies again.
@@ -32,7 +32,7 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	}
 	// This helper makes a change under load: it calls do() between publishes. It then
 	// waits until done() returns true and all publishes are confirmed.
-	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
+	under := func(what string, do func(), done func(b4 apitypes.Broker) bool) {
 		t.Helper()
 		first := uint64(sent + 1)
 		publish()
@@ -44,20 +44,20 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 		publish()
 		p.ExpectAcks(first, uint64(sent))
 	}
-	hasShare := func(b4 httpapi.Broker) bool { return b4.Copies > 2 }
-	isRemoved := func(b4 httpapi.Broker) bool { return b4.State == "" }
+	hasShare := func(b4 apitypes.Broker) bool { return b4.Copies > 2 }
+	isRemoved := func(b4 apitypes.Broker) bool { return b4.State == "" }
 	change := func(action string) func() {
-		return func() { c.Post("b2", action, httpapi.Member{Broker: "b4"}, 200) }
+		return func() { c.Post("b2", action, apitypes.Member{Broker: "b4"}, 200) }
 	}
 
 	under("b4 to join and get its share", func() { c.Join("b4") }, hasShare)
-	under("b4 to be drained", change("drain"), func(b4 httpapi.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
+	under("b4 to be drained", change("drain"), func(b4 apitypes.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
 	c.Stop("b4")
-	under("the stopped b4 to have no copies", func() {}, func(b4 httpapi.Broker) bool { return b4.Copies == 0 })
+	under("the stopped b4 to have no copies", func() {}, func(b4 apitypes.Broker) bool { return b4.Copies == 0 })
 	c.Start("b4")
 	under("b4 to get its share back after the undrain", change("undrain"), hasShare)
-	place := func() { c.Post("b2", "place", httpapi.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
-	under("the copy of group 2 to move from b2 to b4", place, func(httpapi.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
+	place := func() { c.Post("b2", "place", apitypes.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
+	under("the copy of group 2 to move from b2 to b4", place, func(apitypes.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
 	removed := c.Brokers["b4"]
 	under("b4 to be removed", change("remove"), isRemoved)
 	if err := <-removed.Failed(); !errors.Is(err, broker.ErrRemoved) {
@@ -67,7 +67,7 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	if b, err := broker.Start(t.Context(), c.Configs["b4"]); err == nil || !strings.Contains(err.Error(), "removed from") {
 		t.Errorf("starting a removed broker returned %v, %v; want a refusal", b, err)
 	}
-	c.Post("b2", "remove", httpapi.Member{Broker: "b4"}, 404)
+	c.Post("b2", "remove", apitypes.Member{Broker: "b4"}, 404)
 	config := c.Configs["b4"]
 	config.Data = t.TempDir()
 	c.Configs["b4"] = config
@@ -102,7 +102,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 	}
 	c.Stop("b3")
 	c.Eventually("b1 to lose contact with b3", func() bool { return !c.Reaches("b1", "b3") })
-	reason := c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 409)
+	reason := c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 409)
 	if len(lost) == 0 || !strings.Contains(reason, strings.Join(lost[:min(len(lost), 10)], ", ")) {
 		t.Errorf("the removal returned %v, want a refusal that names the queues %q", reason, lost)
 	}
@@ -111,10 +111,10 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
-	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // With b1 listed last, b2 and b3 would each be the other's first choice as the next leader.
-	c.Post("b1", "drain", httpapi.Member{Broker: "b3"}, 200)
+	c.Post("b1", "place", apitypes.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // With b1 listed last, b2 and b3 would each be the other's first choice as the next leader.
+	c.Post("b1", "drain", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
-	c.Post("b1", "drain", httpapi.Member{Broker: "b2"}, 200)
+	c.Post("b1", "drain", apitypes.Member{Broker: "b2"}, 200)
 	c.Eventually("b1 to lead both groups", func() bool { return c.Member("b1", "b1").Leads == 2 })
 	p := bt.Confirming(t, c.Address("b1"))
 	p.Declare("q", bt.DurableQueue, func(m *amqp.QueueDeclare) { m.Arguments = amqp.Table{"x-ack-quorum": int32(3)} })
@@ -123,6 +123,6 @@ func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	if c.Member("b1", "b2").MayStop {
 		t.Error("b2 is reported as safe to stop, want it reported as unsafe while b3 is drained")
 	}
-	c.Post("b1", "undrain", httpapi.Member{Broker: "b3"}, 200)
+	c.Post("b1", "undrain", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("b2 to be drained", func() bool { return c.Member("b1", "b2").MayStop })
 }

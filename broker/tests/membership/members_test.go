@@ -6,8 +6,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A broker starts with a configuration that asks for more groups than the cluster has. Running
@@ -66,7 +66,7 @@ func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 		p.ExpectAcks(from+1, to)
 	}
 	place := func(name string) {
-		c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{name}}, 200)
+		c.Post("b1", "place", apitypes.GroupPlace{Group: 1, Brokers: []string{name}}, 200)
 		c.AwaitCopies(1)
 	}
 	publish(0, 300)
@@ -92,7 +92,7 @@ func TestCopiesMoveUnderLoad(t *testing.T) {
 	sent := 0
 	for round := range rounds {
 		copies := 3 - (round+1)%2*2 // alternates between 1 and 3
-		c.Post(c.Names[round%3], "settings", httpapi.ClusterSettings{Copies: copies}, 200)
+		c.Post(c.Names[round%3], "settings", apitypes.ClusterSettings{Copies: copies}, 200)
 		for n := range each {
 			for _, name := range c.Names {
 				clients[name].Publish("", "q "+name, fmt.Sprint(sent+n))

@@ -7,9 +7,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // A single broker already has messages and clients when other brokers join it. The clients keep their
@@ -33,7 +33,7 @@ func TestStandaloneBrokerBecomesACluster(t *testing.T) {
 	}
 	publish()
 	at := bt.FreeAddress(t)
-	c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: secret}, 200)
+	c.Post("b1", "open", apitypes.Opening{Backbone: at, Secret: secret}, 200)
 	publish()
 	c.JoinAt("b2", secret, at)
 	publish()
@@ -62,17 +62,17 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 	taken := bt.ListenLoopback(t)
 	defer taken.Close()
 	for _, r := range []struct {
-		o    httpapi.Opening
+		o    apitypes.Opening
 		says string
 	}{
-		{httpapi.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
-		{httpapi.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
-		{httpapi.Opening{Backbone: at, Secret: "short"}, "needs 16"},
-		{httpapi.Opening{Backbone: at, Secret: secret, Copies: 99}, "99 copies"},
-		{httpapi.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
-		{httpapi.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
-		{httpapi.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
-		{httpapi.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
+		{apitypes.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
+		{apitypes.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
+		{apitypes.Opening{Backbone: at, Secret: "short"}, "needs 16"},
+		{apitypes.Opening{Backbone: at, Secret: secret, Copies: 99}, "99 copies"},
+		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
+		{apitypes.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
+		{apitypes.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
+		{apitypes.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
 	} {
 		if r.says == "" {
 			c.Post("b1", "open", r.o, 200)
@@ -85,7 +85,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 	}
 	c.Stop("b1")
 	c.Start("b1") // b1 starts with its old flags.
-	if reason := c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: secret}, 409); !strings.Contains(reason, "already in a cluster") {
+	if reason := c.Post("b1", "open", apitypes.Opening{Backbone: at, Secret: secret}, 409); !strings.Contains(reason, "already in a cluster") {
 		t.Error("the broker is standalone again after a restart, want it still in a cluster")
 	}
 	c.Stop("b1")

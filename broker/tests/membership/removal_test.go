@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // joinAgain makes a broker join the cluster again, with a new data directory.
@@ -34,7 +34,7 @@ func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 4)
 	c.Stop("b2")
-	c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 200)
+	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
 	c.Eventually("b3 to be removed", func() bool { return c.IsRemoved("b3", "b1") })
 	old := c.Brokers["b3"] // The removed broker may still be running.
 	joinAgain(c, "b3")
@@ -56,7 +56,7 @@ func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
 	c.Eventually("b1 to lose contact with b2", func() bool { return !c.Reaches("b1", "b2") })
 	p := bt.Confirming(t, c.Address("b1"))
 	p.Declare("q", bt.DurableQueue)
-	c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 200)
+	c.Post("b1", "remove", apitypes.Member{Broker: "b3"}, 200)
 	for n := range uint64(20) {
 		p.Publish("", "q", "m")
 		p.ExpectAcks(n+1, n+1)

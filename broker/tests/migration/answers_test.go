@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -53,7 +53,7 @@ func awaitShadow(t *testing.T, b *broker.Broker, subscriber string, keys ...stri
 	t.Helper()
 	wait.For(t, "the shadow has the keys "+strings.Join(keys, ", "), func() bool {
 		var bound []string
-		for _, binding := range bt.Get[[]httpapi.Binding](t, b, "bindings") {
+		for _, binding := range bt.Get[[]apitypes.Binding](t, b, "bindings") {
 			if binding.Destination == shadowPrefix+subscriber && binding.Source != "" {
 				bound = append(bound, binding.RoutingKey)
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -36,9 +36,9 @@ func fill(t *testing.T, b *broker.Broker, queue string, n int) {
 	bt.Must(t, connection.Close())
 }
 
-func (s *sides) awaitProblem(queue, text string) httpapi.MigrationQueue {
+func (s *sides) awaitProblem(queue, text string) apitypes.MigrationQueue {
 	s.t.Helper()
-	return s.awaitBridge(queue, "the problem '"+text+"' of "+queue, func(q httpapi.MigrationQueue) bool { return strings.Contains(q.Problem, text) })
+	return s.awaitBridge(queue, "the problem '"+text+"' of "+queue, func(q apitypes.MigrationQueue) bool { return strings.Contains(q.Problem, text) })
 }
 
 func TestAnAlarmOfTheOldBrokerShowsAtEachQueue(t *testing.T) {
@@ -87,13 +87,13 @@ func TestAMessageThatIsTooLargeIsNamedAndStays(t *testing.T) {
 	there.PublishConfirmed("jobs", bt.Texts("a "+strings.Repeat("x", 1<<17)+" b")...)
 	s.start()
 	s.request("drain?force=true")
-	s.await("the drain to name the message", func(m httpapi.Migration) bool {
+	s.await("the drain to name the message", func(m apitypes.Migration) bool {
 		q := bridged(m, "jobs")
 		return q.Moved == 2 && q.InFlight == 1 && strings.Contains(m.Waiting, "message size 131072")
 	})
 	bt.NewClient(t, here).ExpectQueue("jobs", "a b")
 	s.request("finish?force=true")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	wait.For(t, "the large message to be ready again", func() bool { return there.Messages("jobs") == 1 })
 }
 
@@ -126,8 +126,8 @@ func TestOrderedAndSingleActiveQueuesWaitForTheOldConsumer(t *testing.T) {
 	s.start()
 	for queue, first := range held {
 		deliveries := here.Subscribe(queue)
-		seen := s.awaitBridge(queue, "both consumers", func(q httpapi.MigrationQueue) bool { return q.ConsumersHere == 1 })
-		later := s.awaitBridge(queue, "another count", func(q httpapi.MigrationQueue) bool { return q.Checked.After(seen.Checked) })
+		seen := s.awaitBridge(queue, "both consumers", func(q apitypes.MigrationQueue) bool { return q.ConsumersHere == 1 })
+		later := s.awaitBridge(queue, "another count", func(q apitypes.MigrationQueue) bool { return q.Checked.After(seen.Checked) })
 		if later.There != 4 || later.Problem != "" {
 			t.Errorf("got %+v, want 4 messages that wait for the old broker's consumer", later)
 		}

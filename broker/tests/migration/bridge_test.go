@@ -9,25 +9,25 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // bridged returns the figures of one queue, or zero.
-func bridged(m httpapi.Migration, name string) httpapi.MigrationQueue {
+func bridged(m apitypes.Migration, name string) apitypes.MigrationQueue {
 	for _, q := range m.Queues {
 		if q.Name == name {
 			return q
 		}
 	}
-	return httpapi.MigrationQueue{}
+	return apitypes.MigrationQueue{}
 }
 
-func (s *sides) awaitBridge(name, what string, holds func(httpapi.MigrationQueue) bool) httpapi.MigrationQueue {
+func (s *sides) awaitBridge(name, what string, holds func(apitypes.MigrationQueue) bool) apitypes.MigrationQueue {
 	s.t.Helper()
-	return bridged(s.await(what, func(m httpapi.Migration) bool { return holds(bridged(m, name)) }), name)
+	return bridged(s.await(what, func(m apitypes.Migration) bool { return holds(bridged(m, name)) }), name)
 }
 
 func consumeWithAcks(c bt.Client, queue, tag string, exclusive bool) <-chan amqp091.Delivery {
@@ -68,7 +68,7 @@ func TestAMessageFollowsItsConsumerAndStaysTheSame(t *testing.T) {
 	if d.Exchange != "events" || d.RoutingKey != "job.new" || !d.Redelivered || fmt.Sprint(d.Headers) != fmt.Sprint(headers) {
 		t.Errorf("got %+v, want the original message with the redelivered flag", d)
 	}
-	s.awaitBridge("jobs", "two moves and one return", func(q httpapi.MigrationQueue) bool { return q.Moved == 2 && q.Returned == 1 })
+	s.awaitBridge("jobs", "two moves and one return", func(q apitypes.MigrationQueue) bool { return q.Moved == 2 && q.Returned == 1 })
 	if there, copies := old.Messages("audit"), here.Messages("audit"); there != 1 || copies != 0 {
 		t.Errorf("BROKEN PROMISE: the other queue holds %d messages there and %d here, want 1 and 0", there, copies)
 	}
@@ -110,7 +110,7 @@ func TestADrainKeepsFlagsPrioritiesAndTTLsAndPassesLengthLimits(t *testing.T) {
 	here.PublishConfirmed("ranked", bt.Texts("low")...)
 	s.request("drain?force=true")
 	for queue, moved := range map[string]uint64{"full": 2, "ranked": 1, "brief": 1} {
-		s.awaitBridge(queue, "the drain of "+queue, func(q httpapi.MigrationQueue) bool { return q.Moved == moved })
+		s.awaitBridge(queue, "the drain of "+queue, func(q apitypes.MigrationQueue) bool { return q.Moved == moved })
 	}
 	here.ExpectQueue("full", "a b c d")
 	ranked := here.Subscribe("ranked")
@@ -170,7 +170,7 @@ func TestLostAcksAreFlaggedAndCounted(t *testing.T) {
 	if len(seen) != messages || extra == 0 {
 		t.Errorf("BROKEN PROMISE: got %d different messages and %d repeats, want %d and some repeats", len(seen), extra, messages)
 	}
-	s.awaitBridge("jobs", "a bound of the repeats", func(q httpapi.MigrationQueue) bool { return q.Twice >= extra })
+	s.awaitBridge("jobs", "a bound of the repeats", func(q apitypes.MigrationQueue) bool { return q.Twice >= extra })
 }
 
 func TestABridgeStopsBeforeItUsesUpADeliveryLimit(t *testing.T) {
@@ -191,13 +191,13 @@ func testBridgeAtLimit(t *testing.T, s *sides, arguments amqp091.Table) {
 	s.start()
 	// The header does not fit into a frame of the bridge, so the message can never return.
 	here.PublishConfirmed("jobs", amqp091.Publishing{Headers: amqp091.Table{"large": strings.Repeat("x", 9000)}})
-	stopped := func(q httpapi.MigrationQueue) bool { return strings.Contains(q.Problem, "has stopped") }
+	stopped := func(q apitypes.MigrationQueue) bool { return strings.Contains(q.Problem, "has stopped") }
 	for !stopped(bridged(s.status(), "jobs")) {
 		consumeWithAcks(old, "jobs", "worker", false)
 		// The message can be ready a moment before the status shows the stop.
-		s.awaitBridge("jobs", "a problem", func(q httpapi.MigrationQueue) bool { return q.InFlight == 1 && q.Problem != "" || stopped(q) })
+		s.awaitBridge("jobs", "a problem", func(q apitypes.MigrationQueue) bool { return q.InFlight == 1 && q.Problem != "" || stopped(q) })
 		bt.Must(t, old.Cancel("worker", false))
-		s.awaitBridge("jobs", "the message to be ready", func(q httpapi.MigrationQueue) bool { return q.InFlight == 0 && q.Here == 1 })
+		s.awaitBridge("jobs", "the message to be ready", func(q apitypes.MigrationQueue) bool { return q.InFlight == 0 && q.Here == 1 })
 	}
 	consumeWithAcks(old, "jobs", "worker", false)
 	here.PublishRange("other", 0, 3)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -99,7 +99,7 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	if !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
 		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
 	}
-	if want := (httpapi.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 6, Bindings: 1}); m.Made != want {
+	if want := (apitypes.MigrationTotals{Users: 1, Policies: 3, Exchanges: 1, Queues: 6, Bindings: 1}); m.Made != want {
 		t.Errorf("the migration made %+v, want %+v", m.Made, want)
 	}
 	bt.Request(t, s.here, "app:secret", "GET", "whoami", "", 200)
@@ -122,9 +122,9 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	bt.NewClient(t, s.here).Declare("jobs", amqp.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
 
 	s.request("drain")
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish?force=true")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	expectDefinitions(t, s.here, map[string]string{"parameters/shovel/%2f/carry": "lavin", "policies/%2f/federate": "federation-upstream-set"})
 }
 
@@ -220,12 +220,12 @@ func TestChangesThatAreNotCopiedAreNamed(t *testing.T) {
 	bt.Request(t, s.old, bt.Guest, "DELETE", "users/deleted", "", 204)
 	bt.Request(t, s.old, bt.Guest, "DELETE", "permissions/%2f/revoked", "", 204)
 	want := []string{"binding 'q'", "permission 'revoked'", "user 'changed'", "user 'deleted'"}
-	s.await("a warning for each difference", func(m httpapi.Migration) bool { return slices.EqualFunc(m.Warnings, want, strings.Contains) })
+	s.await("a warning for each difference", func(m apitypes.Migration) bool { return slices.EqualFunc(m.Warnings, want, strings.Contains) })
 
 	s.request("drain")
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish?force=true")
-	m := s.awaitStep(httpapi.StepDone)
+	m := s.awaitStep(apitypes.StepDone)
 	for _, one := range want {
 		if !strings.Contains(strings.Join(m.LeftOut, "\n"), one) {
 			t.Errorf("the finish lists %q, want %s among them", m.LeftOut, one)

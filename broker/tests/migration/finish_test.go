@@ -14,7 +14,7 @@ import (
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // finishWith runs a migration up to its lock-out, and calls lastMoment just before the old broker locks
@@ -38,7 +38,7 @@ func (s *sides) finishWith(lastMoment func()) {
 	s.start()
 	s.request("drain")
 	s.request("finish")
-	s.await("the lock-out", func(httpapi.Migration) bool { return base.IsClosed(reached) })
+	s.await("the lock-out", func(apitypes.Migration) bool { return base.IsClosed(reached) })
 	lastMoment()
 }
 
@@ -58,7 +58,7 @@ func TestAMessageFromJustBeforeTheLockOutComesAlong(t *testing.T) {
 			s := startSides(t)
 			s.source.Vhosts = vhosts
 			s.finishWith(func() { bt.Must(t, fillOrders(t, s.old, 3).Close()) }) // Even the queue is new.
-			s.awaitStep(httpapi.StepDone)
+			s.awaitStep(apitypes.StepDone)
 			expectOrders(t, s.here, 3)
 		})
 	}
@@ -69,15 +69,15 @@ func TestBridgesConnectAgainAfterTheLockOut(t *testing.T) {
 	s := startSides(t)
 	var client *amqp091.Connection
 	s.finishWith(func() { client = bt.Dial(t, s.old.AMQPAddr().String()) })
-	s.await("a wait for the client", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "1 client") })
-	for _, c := range bt.Get[[]httpapi.Connection](t, s.old, "connections") {
+	s.await("a wait for the client", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "1 client") })
+	for _, c := range bt.Get[[]apitypes.Connection](t, s.old, "connections") {
 		if c.UserName != "" {
 			bt.Request(t, s.old, bt.Guest, "DELETE", "connections/"+url.PathEscape(c.Name), "", 204, 404)
 		}
 	}
 	fillOrdersOver(t, client, 3)
 	bt.Must(t, client.Close())
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	if expectOrders(t, s.here, 3); !s.oldRefuses(bt.Guest) {
 		t.Error("guest can connect to the old broker, want a refusal")
 	}
@@ -92,7 +92,7 @@ func TestACancelUndoesTheLockOut(t *testing.T) {
 	}
 	before := bt.Request(t, s.old, bt.Guest, "GET", "user-limits", "", 200)
 	s.finishWith(func() { bt.Dial(t, s.old.AMQPAddr().String()) })
-	s.await("a wait for the client", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "1 client") })
+	s.await("a wait for the client", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "1 client") })
 	if !s.oldRefuses("limited:p") {
 		t.Error("a user can connect during the finish, want a refusal")
 	}
@@ -107,11 +107,11 @@ func TestAMigrationFollowsNewAndDeletedVhosts(t *testing.T) {
 	s := startSides(t)
 	s.start()
 	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/brief", "", 201)
-	s.await("the new vhost", func(m httpapi.Migration) bool { return slices.Contains(m.Vhosts, "brief") })
+	s.await("the new vhost", func(m apitypes.Migration) bool { return slices.Contains(m.Vhosts, "brief") })
 	bt.Request(t, s.old, bt.Guest, "DELETE", "vhosts/brief", "", 204)
 	s.request("drain")
 	s.request("finish")
-	if done := s.awaitStep(httpapi.StepDone); !strings.Contains(strings.Join(done.Warnings, "\n"), "'brief' left") {
+	if done := s.awaitStep(apitypes.StepDone); !strings.Contains(strings.Join(done.Warnings, "\n"), "'brief' left") {
 		t.Errorf("the warnings are %q, want one about the deleted vhost", done.Warnings)
 	}
 }
@@ -123,7 +123,7 @@ func TestASecondMigrationDoesNotCopyTheLockOut(t *testing.T) {
 	s.start()
 	s.request("drain")
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	bt.Request(t, s.old, bt.Guest, "DELETE", "user-limits/guest/max-connections", "", 204)
 	s.start()
 	if limits := bt.Request(t, s.here, bt.Guest, "GET", "user-limits", "", 200); strings.Contains(limits, "shop") {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -34,8 +34,8 @@ func awaitLinks(t *testing.T, b *broker.Broker, want string) {
 	t.Helper()
 	wait.Until(t, "the links "+want, func() error {
 		var got []string
-		for _, l := range bt.Get[[]httpapi.Link](t, b, "links") {
-			if l.Kind != httpapi.LinkMigration {
+		for _, l := range bt.Get[[]apitypes.Link](t, b, "links") {
+			if l.Kind != apitypes.LinkMigration {
 				got = append(got, l.Name+" "+l.State)
 			}
 		}
@@ -67,15 +67,15 @@ func TestLinksRunOnTheSideThatStays(t *testing.T) {
 			} else {
 				stays, leaves = leaves, stays
 				bt.Must(t, late.Close())
-				if done := s.awaitStep(httpapi.StepDone); len(done.LeftOut) > 0 || strings.Contains(fmt.Sprint(done.Warnings), "still") {
+				if done := s.awaitStep(apitypes.StepDone); len(done.LeftOut) > 0 || strings.Contains(fmt.Sprint(done.Warnings), "still") {
 					t.Errorf("the finish leaves out %q, and warns of %q; want a clean end", done.LeftOut, done.Warnings)
 				}
 			}
 			awaitLinks(t, stays, "news running, in running")
 			awaitLinks(t, leaves, "")
 			wait.For(t, "one queue at the upstream", func() bool {
-				return slices.EqualFunc(bt.Get[[]httpapi.Queue](t, partner, "queues"), []string{"federation: news -> east", "in"},
-					func(q httpapi.Queue, name string) bool { return q.Name == name })
+				return slices.EqualFunc(bt.Get[[]apitypes.Queue](t, partner, "queues"), []string{"federation: news -> east", "in"},
+					func(q apitypes.Queue, name string) bool { return q.Name == name })
 			})
 			far, arrived := bt.NewClient(t, partner), bt.NewClient(t, stays).Subscribe("all")
 			far.Send("news", "", amqp091.Publishing{Body: []byte("federated")})
@@ -95,11 +95,11 @@ func TestAnOldLinkStopsOnlyAfterItHasEmptiedItsUpstreamQueue(t *testing.T) {
 		`{"pattern":"^all$","definition":{"max-length":0,"overflow":"reject-publish"}}`, 201)
 	bt.NewClient(t, partner).PublishAll("news", "", make([]amqp091.Publishing, 1003)...)
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.await("a wait for the upstream queue", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "still has 3 messages") })
+	s.await("a wait for the upstream queue", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "still has 3 messages") })
 	s.request("finish?force=true")
-	testsupport.ExpectText(t, "the warnings", fmt.Sprint(s.awaitStep(httpapi.StepDone).Warnings), "federation: news -> east")
+	testsupport.ExpectText(t, "the warnings", fmt.Sprint(s.awaitStep(apitypes.StepDone).Warnings), "federation: news -> east")
 	if awaitLinks(t, s.old, "news running"); bt.Queue(t, partner, "federation: news -> east").Ready != 3 {
 		t.Error(bt.BrokenPromise + "the upstream queue has lost its 3 waiting messages")
 	}
@@ -114,7 +114,7 @@ func TestTheFinishRefusesALinkThatItCannotTakeOver(t *testing.T) {
 	api.Store("/api/definitions", `{"vhosts":[{"name":"/"}],
 		"parameters":[{"vhost":"/","component":"federation-upstream","name":"far","value":{"uri":"amqp:///other"}}]}`)
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "another vhost")
 }
 
@@ -127,13 +127,13 @@ func TestALeakedConnectionOfADeletedLinkIsNoClient(t *testing.T) {
 	leaked := fmt.Sprintf(direct, "Federation link (upstream: far, policy: p)")
 	api.Store("/api/connections", "["+leaked+","+fmt.Sprintf(direct, "Shovel later")+"]")
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.await("a wait for the other link alone", func(m httpapi.Migration) bool {
+	s.await("a wait for the other link alone", func(m apitypes.Migration) bool {
 		return len(m.Clients) == 1 && m.Clients[0].Name == "Shovel later"
 	})
 	api.Store("/api/connections", "["+leaked+"]")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 }
 
 func TestShovelsThatWouldCircleOrCountAgainArriveStopped(t *testing.T) {
@@ -150,13 +150,13 @@ func TestShovelsThatWouldCircleOrCountAgainArriveStopped(t *testing.T) {
 	testsupport.ExpectText(t, "the report", report, "one of its ends is this cluster")
 	testsupport.ExpectText(t, "the report", report, "would begin again")
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	awaitLinks(t, s.old, "")
 	var owners []string
-	for _, l := range bt.Get[[]httpapi.Link](t, s.here, "links") {
-		if l.Kind == httpapi.LinkShovel {
+	for _, l := range bt.Get[[]apitypes.Link](t, s.here, "links") {
+		if l.Kind == apitypes.LinkShovel {
 			owners = append(owners, l.Owner)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -34,9 +34,9 @@ func TestOnlyLinksThatRanInTheirOwnVhostStart(t *testing.T) {
 	s.start()
 	s.request("drain")
 	s.request("finish?force=true")
-	testsupport.ExpectText(t, "the warnings", strings.Join(s.awaitStep(httpapi.StepDone).Warnings, "\n"), "the old broker still runs it")
+	testsupport.ExpectText(t, "the warnings", strings.Join(s.awaitStep(apitypes.StepDone).Warnings, "\n"), "the old broker still runs it")
 	owners := make(map[string]string)
-	for _, l := range bt.Get[[]httpapi.Link](t, s.here, "links") {
+	for _, l := range bt.Get[[]apitypes.Link](t, s.here, "links") {
 		owners[l.Name] = l.Owner
 	}
 	if got := fmt.Sprint(owners); got != "map[failed: ran:guest reaches:]" {

@@ -17,7 +17,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
@@ -32,12 +32,12 @@ func sidesToLookAt(t *testing.T) *sides {
 }
 
 // expectReport looks at the old broker, and checks the number of messages and the findings above a note.
-func (s *sides) expectReport(messages uint64, topics ...string) httpapi.MigrationReport {
+func (s *sides) expectReport(messages uint64, topics ...string) apitypes.MigrationReport {
 	s.t.Helper()
-	report := bt.Decode[httpapi.MigrationReport](s.t, bt.Request(s.t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200))
+	report := bt.Decode[apitypes.MigrationReport](s.t, bt.Request(s.t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200))
 	var got []string
 	for _, f := range report.Findings {
-		if f.Level != httpapi.FindingNote {
+		if f.Level != apitypes.FindingNote {
 			got = append(got, f.Topic)
 		}
 	}
@@ -67,12 +67,12 @@ func TestLookReportsAndChangesNothing(t *testing.T) {
 func TestLookWorksWithLessAccess(t *testing.T) {
 	s := sidesToLookAt(t)
 	full := s.source
-	s.source = httpapi.MigrationSource{URIs: full.URIs, Queues: []string{"orders", "typo"}}
+	s.source = apitypes.MigrationSource{URIs: full.URIs, Queues: []string{"orders", "typo"}}
 	s.expectReport(3, "unknown-queues", "no-api", "definitions")
 	bt.ExpectAnswer(t, s.here, bt.Guest, "PUT", "migration", s.body(), 409, "typo")
 
 	bt.AddUser(t, s.old, ".*", ".*", ".*", "monitoring")
-	s.source = httpapi.MigrationSource{API: strings.Replace(full.API, "guest:guest", "u:u", 1)}
+	s.source = apitypes.MigrationSource{API: strings.Replace(full.API, "guest:guest", "u:u", 1)}
 	s.expectReport(0, "messages", "lists")
 
 	bt.Request(t, s.old, bt.Guest, "PUT", "vhosts/closed", "", 201)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -23,7 +23,7 @@ const quietMillis = 500
 type sides struct {
 	t         *testing.T
 	old, here *broker.Broker
-	source    httpapi.MigrationSource
+	source    apitypes.MigrationSource
 }
 
 func startSides(t *testing.T, changeHere ...func(*broker.Config)) *sides {
@@ -33,8 +33,8 @@ func startSides(t *testing.T, changeHere ...func(*broker.Config)) *sides {
 	return &sides{t: t, old: old, here: here, source: sourceOf(old)}
 }
 
-func sourceOf(old *broker.Broker) httpapi.MigrationSource {
-	return httpapi.MigrationSource{
+func sourceOf(old *broker.Broker) apitypes.MigrationSource {
+	return apitypes.MigrationSource{
 		URIs: []string{"amqp://guest:guest@" + old.AMQPAddr().String()}, API: "http://guest:guest@" + old.HTTPAddr().String(),
 		QuietMillis: quietMillis,
 	}
@@ -44,10 +44,10 @@ func sourceOf(old *broker.Broker) httpapi.MigrationSource {
 func (s *sides) body() string { return string(bt.ValueOf[[]byte](s.t)(json.Marshal(s.source))) }
 
 // start starts the migration, and waits until the step make is over.
-func (s *sides) start() httpapi.Migration {
+func (s *sides) start() apitypes.Migration {
 	s.t.Helper()
 	bt.Request(s.t, s.here, bt.Guest, "PUT", "migration", s.body(), 200)
-	return s.await("the end of the step make", func(m httpapi.Migration) bool { return m.Step != httpapi.StepMake })
+	return s.await("the end of the step make", func(m apitypes.Migration) bool { return m.Step != apitypes.StepMake })
 }
 
 // request sends "drain", "finish", "back" or "forward", which may have a query.
@@ -56,13 +56,13 @@ func (s *sides) request(action string) {
 	bt.Request(s.t, s.here, bt.Guest, "POST", "migration/"+action, "", 200)
 }
 
-func (s *sides) status() httpapi.Migration {
+func (s *sides) status() apitypes.Migration {
 	s.t.Helper()
-	return bt.Get[httpapi.Migration](s.t, s.here, "migration")
+	return bt.Get[apitypes.Migration](s.t, s.here, "migration")
 }
 
 // await returns the first status that satisfies a condition.
-func (s *sides) await(what string, holds func(httpapi.Migration) bool) (m httpapi.Migration) {
+func (s *sides) await(what string, holds func(apitypes.Migration) bool) (m apitypes.Migration) {
 	s.t.Helper()
 	wait.Until(s.t, what, func() error {
 		if m = s.status(); !holds(m) {
@@ -73,7 +73,7 @@ func (s *sides) await(what string, holds func(httpapi.Migration) bool) (m httpap
 	return m
 }
 
-func (s *sides) awaitStep(step string) httpapi.Migration {
+func (s *sides) awaitStep(step string) apitypes.Migration {
 	s.t.Helper()
-	return s.await("the step "+step, func(m httpapi.Migration) bool { return m.Step == step })
+	return s.await("the step "+step, func(m apitypes.Migration) bool { return m.Step == step })
 }

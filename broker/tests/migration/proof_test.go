@@ -13,7 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -45,8 +45,8 @@ func TestTheFinishRefusesWhileANodeOrAQueueIsDown(t *testing.T) {
 	bt.Must(t, fillOrders(t, s.old, 0).Close())
 	api.Store("/api/nodes", `[{"name":"a","running":true},{"name":"b","running":false}]`)
 	s.start()
-	s.await("the dead node", func(m httpapi.Migration) bool {
-		return slices.Equal(m.OldBroker.NodesDown, []string{"b"}) && strings.Contains(m.Problem, "node b") && m.Step == httpapi.StepDrain
+	s.await("the dead node", func(m apitypes.Migration) bool {
+		return slices.Equal(m.OldBroker.NodesDown, []string{"b"}) && strings.Contains(m.Problem, "node b") && m.Step == apitypes.StepDrain
 	})
 	testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "node b")
 
@@ -58,9 +58,9 @@ func TestTheFinishRefusesWhileANodeOrAQueueIsDown(t *testing.T) {
 	}
 
 	api.Store("/api/queues", `[{"vhost":"/","name":"orders","state":"running","messages":7,"messages_ready":0}]`)
-	s.await("the held messages", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "holds 7 messages") })
+	s.await("the held messages", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "holds 7 messages") })
 	s.request("finish?force=true")
-	testsupport.ExpectText(t, "the warnings", strings.Join(s.awaitStep(httpapi.StepDone).Warnings, "\n"), "holds 7 messages")
+	testsupport.ExpectText(t, "the warnings", strings.Join(s.awaitStep(apitypes.StepDone).Warnings, "\n"), "holds 7 messages")
 }
 
 func TestAnyBrokerFinishesAMigrationFromABrokerWithoutStatistics(t *testing.T) {
@@ -71,12 +71,12 @@ func TestAnyBrokerFinishesAMigrationFromABrokerWithoutStatistics(t *testing.T) {
 	s.playAPI().Store("/api/definitions", `{"vhosts":[{"name":"/"}],"queues":[]}`)
 	client := fillOrders(t, old, 3)
 	s.here = cluster.Brokers[cluster.Others(s.start().Node)[0]]
-	s.await("one client", func(m httpapi.Migration) bool {
+	s.await("one client", func(m apitypes.Migration) bool {
 		return m.ClientCount == 1 && len(m.Queues) == 1 && m.Queues[0].There == 3
 	})
 	bt.Must(t, client.Close())
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	expectOrders(t, s.here, 3)
 }

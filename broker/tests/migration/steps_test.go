@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // fillOrders puts numbered messages into the queue orders, and returns the client's connection.
@@ -59,9 +59,9 @@ func TestAMigrationEndsWithTheUsersLockedOut(t *testing.T) {
 	s.logInAs("mover:s3cret")
 	client := fillOrders(t, s.old, 20)
 	s.start()
-	s.await("the client", func(m httpapi.Migration) bool { return m.ClientCount == 1 && m.Step == httpapi.StepBridge })
+	s.await("the client", func(m apitypes.Migration) bool { return m.ClientCount == 1 && m.Step == apitypes.StepBridge })
 	bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409)
-	if links := bt.Get[[]httpapi.Link](t, s.here, "links"); len(links) != 1 || links[0].Kind != httpapi.LinkMigration {
+	if links := bt.Get[[]apitypes.Link](t, s.here, "links"); len(links) != 1 || links[0].Kind != apitypes.LinkMigration {
 		t.Errorf("the links are %+v, want the migration", links)
 	}
 	for _, path := range []string{"migration", "links", "definitions", "parameters", "global-parameters"} {
@@ -70,10 +70,10 @@ func TestAMigrationEndsWithTheUsersLockedOut(t *testing.T) {
 		}
 	}
 	bt.Must(t, client.Close())
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	done := s.awaitStep(httpapi.StepDone)
-	if len(done.Queues) != 1 || done.Queues[0].MigrationCounts != (httpapi.MigrationCounts{Moved: 20}) || len(done.Warnings) > 0 {
+	done := s.awaitStep(apitypes.StepDone)
+	if len(done.Queues) != 1 || done.Queues[0].MigrationCounts != (apitypes.MigrationCounts{Moved: 20}) || len(done.Warnings) > 0 {
 		t.Errorf("the end is %+v, want 20 moved messages and no warning", done)
 	}
 	expectOrders(t, s.here, 20)
@@ -92,14 +92,14 @@ func TestTheWayBackReturnsTheMessagesAndLocksNobodyOut(t *testing.T) {
 	s := startSides(t)
 	bt.Must(t, fillOrders(t, s.old, 20).Close())
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	client := bt.Dial(t, s.here.AMQPAddr().String())
 	s.request("back")
-	s.await("the client here", func(m httpapi.Migration) bool { return m.Back && m.ClientCount == 1 && m.Step == httpapi.StepBridge })
+	s.await("the client here", func(m apitypes.Migration) bool { return m.Back && m.ClientCount == 1 && m.Step == apitypes.StepBridge })
 	bt.Must(t, client.Close())
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	expectOrders(t, s.old, 20)
 	expectOrders(t, s.here, 0)
 	if text := bt.Request(t, s.old, bt.Guest, "GET", "exchanges", "", 200); strings.Contains(text, "mirrormq.migration.") {
@@ -125,12 +125,12 @@ func TestRequestsAreCheckedAndACancelLeavesTheMessages(t *testing.T) {
 	bt.Request(t, s.here, bt.Guest, "PUT", "migration", `{"uris":["amqp://`+bt.FreeAddress(t)+`"]}`, 409)
 
 	addOldUser(s, "mover", "second", "administrator")
-	s.await("the refused login", func(m httpapi.Migration) bool { return m.Problem != "" })
+	s.await("the refused login", func(m apitypes.Migration) bool { return m.Problem != "" })
 	s.logInAs("mover:wrong")
 	bt.Request(t, s.here, bt.Guest, "PUT", "migration", s.body(), 400)
 	s.logInAs("mover:second")
 	s.start()
-	s.await("the renewed login", func(m httpapi.Migration) bool { return m.Problem == "" && m.ClientCount == 1 })
+	s.await("the renewed login", func(m apitypes.Migration) bool { return m.Problem == "" && m.ClientCount == 1 })
 
 	bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 204)
 	bt.Request(t, s.here, bt.Guest, "GET", "migration", "", 404)
@@ -142,14 +142,14 @@ func TestAMigrationOverAMQPAloneWaitsForTheRequestToDrain(t *testing.T) {
 	s := startSides(t)
 	bt.Must(t, fillOrders(t, s.old, 5).Close())
 	padding := strings.Repeat("x", 100<<10) // The definitions need more than one parameter.
-	s.source.API = httpapi.NoAPI
+	s.source.API = apitypes.NoAPI
 	s.source.Definitions = json.RawMessage(`{"comment":"` + padding + `","vhosts":[{"name":"/"}],"queues":[{"vhost":"/","name":"orders","durable":true}]}`)
 	s.start()
-	s.await("a wait for the request", func(m httpapi.Migration) bool { return strings.Contains(m.Waiting, "unknown") })
+	s.await("a wait for the request", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "unknown") })
 	bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409)
 	s.request("drain")
 	s.request("finish")
-	if done := s.awaitStep(httpapi.StepDone); len(done.Warnings) != 1 {
+	if done := s.awaitStep(apitypes.StepDone); len(done.Warnings) != 1 {
 		t.Errorf("the warnings are %q, want one about the missing lockout", done.Warnings)
 	}
 	expectOrders(t, s.here, 5)
@@ -163,12 +163,12 @@ func TestAnotherBrokerContinuesAMigration(t *testing.T) {
 	client := fillOrders(t, old, 10)
 	first := s.start().Node
 	s.here = cluster.Brokers[cluster.Others(first)[0]]
-	s.await("live figures from another broker", func(m httpapi.Migration) bool {
-		return m.Live && slices.ContainsFunc(m.Queues, func(q httpapi.MigrationQueue) bool { return q.There == 10 })
+	s.await("live figures from another broker", func(m apitypes.Migration) bool {
+		return m.Live && slices.ContainsFunc(m.Queues, func(q apitypes.MigrationQueue) bool { return q.There == 10 })
 	})
 	cluster.Stop(first)
 	bt.Must(t, client.Close())
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	expectOrders(t, s.here, 10)
 }
 
@@ -180,11 +180,11 @@ func TestAnAdministratorTakesOverAndOnlyTheSelectedVhostIsLocked(t *testing.T) {
 	s.source.Vhosts = []string{"/"}
 	bt.Request(t, s.here, bt.Guest, "PUT", "users/ann", `{"password":"a","tags":"administrator"}`, 201)
 	bt.Request(t, s.here, "ann:a", "PUT", "migration", s.body(), 200)
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	bt.Request(t, s.here, bt.Guest, "DELETE", "users/ann", "", 204)
-	s.await("a missing owner", func(m httpapi.Migration) bool { return m.Owner == "" && m.Problem != "" })
+	s.await("a missing owner", func(m apitypes.Migration) bool { return m.Owner == "" && m.Problem != "" })
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	expectOrders(t, s.here, 3)
 	for vhost, isOpen := range map[string]bool{"%2f": false, "stays": true} {
 		c, err := amqp091.Dial("amqp://guest:guest@" + s.old.AMQPAddr().String() + "/" + vhost)
@@ -203,9 +203,9 @@ func TestAMigrationOfDefinitionsAloneLeavesTheOldBrokerOpen(t *testing.T) {
 	bt.Must(t, fillOrders(t, s.old, 3).Close())
 	s.source.URIs = nil
 	s.start()
-	s.awaitStep(httpapi.StepReady)
+	s.awaitStep(apitypes.StepReady)
 	s.request("finish")
-	s.awaitStep(httpapi.StepDone)
+	s.awaitStep(apitypes.StepDone)
 	expectOrders(t, s.here, 0)
 	expectOrders(t, s.old, 3)
 }

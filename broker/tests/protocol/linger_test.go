@@ -9,8 +9,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // overBothTransports runs a test twice: on a broker's plain port and on its TLS port. The test gets a

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestBehaviour07Permissions(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestBehaviour16ChannelsMustBeOpened(t *testing.T) {

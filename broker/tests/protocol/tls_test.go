@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
@@ -41,7 +41,7 @@ func TestTLSAsksForTheClientsCertificate(t *testing.T) {
 			t.Errorf("published %d bytes and got %d (found %v, error %v), want the same body", size, len(d.Body), ok, err)
 		}
 	}
-	list := bt.Get[[]httpapi.Connection](t, b, "connections")
+	list := bt.Get[[]apitypes.Connection](t, b, "connections")
 	if len(list) != 1 || !list[0].TLS || *list[0].TLSVersion != "TLS 1.3" || list[0].PeerCertificate == nil || *list[0].PeerCertificate != "CN=client" {
 		t.Errorf("the connections are %+v, want one with TLS 1.3 and CN=client", list)
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // The tests follow the README of noxdafox/rabbitmq-message-deduplication (June 2026), and the page

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // These tests follow the READMEs of RabbitMQ 3.10's plugins, and the page "Local Random Exchange" of

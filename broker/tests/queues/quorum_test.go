@@ -11,9 +11,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // These tests follow RabbitMQ 4.3's documentation: the page "Priority Support in Queues", and the
@@ -89,7 +89,7 @@ func testQuorumPriorities(t *testing.T, b *broker.Broker) {
 	c.Declare("moved", amqp091.Table{"x-queue-type": "quorum"})
 	publishPriorities(t, b, "ranked", published)
 	var browsed []string
-	for _, m := range bt.Get[httpapi.Browsed](t, b, "queues/%2f/ranked/messages").Messages {
+	for _, m := range bt.Get[apitypes.Browsed](t, b, "queues/%2f/ranked/messages").Messages {
 		browsed = append(browsed, m.Payload)
 	}
 	bt.ExpectMessages(t, "ranked", browsed, strings.Fields(want))

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // This test sends the frames of Spring AMQP 3.2. It follows that version's reference, "Delayed Message

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/internal/certificates"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // broker is a client for the HTTP API at the address given in the options. It does not use package

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // options holds the values of options, by rabbitmqadmin.Option.Key.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/cli/internal/address"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
@@ -34,7 +34,7 @@ const MaxAnswer = 256 << 20
 // Flags are the flags of every command that uses the HTTP API.
 func Flags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
-		address.URLFlag(), address.APIFlag(),
+		brokerurl.URLFlag(), brokerurl.APIFlag(),
 		&cli.DurationFlag{Name: "timeout", Value: DefaultTimeout, Usage: "give up after `TIME`"},
 		&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"},
 	}, more...)
@@ -86,7 +86,7 @@ var ErrCutOff = errors.New("it can't reach a majority of the brokers")
 func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
 	var errs []error
 	code, hint := exit.Connect, ""
-	addresses, err := address.URLs(ctx, c)
+	addresses, err := brokerurl.URLs(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Clie
 		if err != nil {
 			return err
 		}
-		a.source = address.InUse(c).Source
+		a.source = brokerurl.InUse(c).Source
 		if i < listed && i < len(addresses)-1 && a.isSilent(ctx) {
 			addresses = append(addresses, addresses[i])
 			continue
@@ -176,16 +176,16 @@ func New(at string) (*Client, error) {
 		if !strings.Contains(at, "@") { // Show the address only if it cannot contain a password.
 			shown = " " + strconv.Quote(at)
 		}
-		return nil, exit.Errorf(exit.Usage, "URLs look like "+address.DefaultAPI, "--api%s: not an HTTP URL", shown)
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+brokerurl.DefaultAPI, "--api%s: not an HTTP URL", shown)
 	}
 	if port, _ := strconv.Atoi(u.Port()); port > math.MaxUint16 {
-		return nil, exit.Errorf(exit.Usage, "URLs look like "+address.DefaultAPI, "--api: port %d: the highest port is 65535", port)
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+brokerurl.DefaultAPI, "--api: port %d: the highest port is 65535", port)
 	}
-	config, err := address.TLSConfig(u.Query())
+	config, err := brokerurl.TLSConfig(u.Query())
 	if err != nil {
 		return nil, exit.Errorf(exit.Usage, "cacertfile is the PEM file of the CA that signed the broker's certificate", "--api: %w", err)
 	}
-	a := &Client{base: u, User: "guest", password: "guest", source: address.APIVariable}
+	a := &Client{base: u, User: "guest", password: "guest", source: brokerurl.APIVariable}
 	a.client = &http.Client{Transport: &http.Transport{TLSClientConfig: config}, CheckRedirect: checkRedirect}
 	if u.User != nil {
 		a.User = u.User.Username()
@@ -219,7 +219,7 @@ const othersWait = 2 * time.Second
 func AskAll[T any](ctx context.Context, c *cli.Context, path string) []T {
 	ctx, cancel := context.WithTimeout(ctx, othersWait)
 	defer cancel()
-	addresses, _ := address.URLs(ctx, c) // After an error, there is nobody to ask.
+	addresses, _ := brokerurl.URLs(ctx, c) // After an error, there is nobody to ask.
 	if len(addresses) < 2 {
 		return nil
 	}
@@ -343,7 +343,7 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 		if errors.As(err, &inner) {
 			err = inner.Err
 		}
-		if address.IsUnknownAuthority(err) {
+		if brokerurl.IsUnknownAuthority(err) {
 			return nil, exit.Errorf(exit.Connect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s has a certificate from an unknown CA: %w", a.Host(), err)
 		}
 		return nil, exit.Errorf(exit.Connect, "", "cannot reach %s: %w", a.Host(), err)

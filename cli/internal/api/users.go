@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // UseAccess makes the client log in with the token that a broker wrote to its data directory.
@@ -23,7 +23,7 @@ func (a *Client) As(user, password string) *Client {
 
 // SetTags replaces a user's tags, and keeps the password.
 func (a *Client) SetTags(ctx context.Context, name string, tags []string) error {
-	var u httpapi.User
+	var u apitypes.User
 	if err := a.Get(ctx, UserPath(name), &u); err != nil {
 		return err
 	}

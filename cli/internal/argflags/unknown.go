@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
-	"github.com/mirrormq/mirrormq/internal/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
 // warningOf returns the warning about a name in --arg, or "" if the target knows the name.

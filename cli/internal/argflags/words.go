@@ -8,7 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/catalogue"
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
 // ParseObject reads a JSON object as a table. The second result is false if the text is no object.

@@ -9,20 +9,20 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/cli/internal/address"
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
 // wrongScheme finds an address whose port speaks something else than its URL says.
-func wrongScheme(ctx context.Context, brokers *address.List) *Cause {
+func wrongScheme(ctx context.Context, brokers *brokerurl.List) *Cause {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	causes := make([]*Cause, len(brokers.Addresses))
 	var asking sync.WaitGroup
 	for i, a := range brokers.Addresses {
 		asking.Go(func() {
-			is, err := address.Identify(ctx, a)
+			is, err := brokerurl.Identify(ctx, a)
 			causes[i] = compare(a, is, err, brokers.Source)
 		})
 	}
@@ -37,9 +37,9 @@ func wrongScheme(ctx context.Context, brokers *address.List) *Cause {
 }
 
 // compare compares an address with the result of address.Identify.
-func compare(said, is address.Address, err error, source string) *Cause {
+func compare(said, is brokerurl.Address, err error, source string) *Cause {
 	switch {
-	case is.TLS && address.IsUnknownAuthority(err):
+	case is.TLS && brokerurl.IsUnknownAuthority(err):
 		if said.Protocol != "" {
 			is.Protocol = said.Protocol
 		}
@@ -65,7 +65,7 @@ func compare(said, is address.Address, err error, source string) *Cause {
 }
 
 // missingVhost finds out whether an object is missing because its whole vhost is.
-func missingVhost(c *cli.Context, brokers *address.List) *Cause {
+func missingVhost(c *cli.Context, brokers *brokerurl.List) *Cause {
 	vhost := c.String("vhost")
 	if _, many := c.Value("vhost").(cli.StringSlice); many || vhost == "" || vhost == "/" || c.Command.Name == "restore" { // A restore looks in its file.
 		return nil
@@ -93,10 +93,10 @@ func missingVhost(c *cli.Context, brokers *address.List) *Cause {
 }
 
 // ask calls fn for the HTTP API of one broker after the other, until fn reports that one has answered.
-func ask(ctx context.Context, brokers *address.List, fn func(context.Context, *api.Client) (_ *Cause, answered bool)) *Cause {
+func ask(ctx context.Context, brokers *brokerurl.List, fn func(context.Context, *api.Client) (_ *Cause, answered bool)) *Cause {
 	finding, cancel := bounded(ctx)
 	defer cancel()
-	urls, _ := brokers.Find(finding, address.HTTP) // Without an API, the cause stays unknown.
+	urls, _ := brokers.Find(finding, brokerurl.HTTP) // Without an API, the cause stays unknown.
 	for _, at := range urls {
 		a, err := api.New(at)
 		if err != nil {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/cli/internal/address"
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // majorityHint is the hint for a cluster that has lost its majority.
@@ -27,7 +27,7 @@ var publishing = []string{"publish", "retry", "restore"}
 // Every user learns of a lost majority; groups and alarms need the tag monitoring.
 // REQUIRES: the command has asked for its brokers.
 func OfCluster(c *cli.Context) *Cause {
-	return ask(c.Context, address.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
+	return ask(c.Context, brokerurl.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
 		var unready *api.ProbeError
 		var cause *Cause
 		switch err := a.Probe(ctx, "/readyz"); {
@@ -41,7 +41,7 @@ func OfCluster(c *cli.Context) *Cause {
 		default:
 			cause = &Cause{Text: a.Host() + " is not ready: " + unready.Reason, Hint: "see mirrormq status, and the broker's log"}
 		}
-		var v httpapi.Cluster
+		var v apitypes.Cluster
 		if a.Get(ctx, "cluster", &v) != nil {
 			return cause, true
 		}
@@ -55,8 +55,8 @@ func OfCluster(c *cli.Context) *Cause {
 // OfEmptyQueue returns the delayed messages as the cause why a queue has no ready one. It returns nil if
 // there are none, or if the HTTP API doesn't tell. REQUIRES: the command has asked for its brokers.
 func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
-	return ask(c.Context, address.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
-		var q httpapi.Queue
+	return ask(c.Context, brokerurl.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
+		var q apitypes.Queue
 		if a.Get(ctx, "queues/"+url.PathEscape(vhost)+"/"+url.PathEscape(queue), &q) != nil || q.Delayed == 0 {
 			return nil, true
 		}
@@ -66,7 +66,7 @@ func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
 
 // inView finds a cause in a broker's view of its cluster. queueRuns reports whether the command's
 // queue is known to have a leader.
-func inView(v *httpapi.Cluster, publishes bool, queueRuns func() bool) *Cause {
+func inView(v *apitypes.Cluster, publishes bool, queueRuns func() bool) *Cause {
 	var down, alarms []string
 	for i := range v.Brokers {
 		if b := &v.Brokers[i]; !b.Running {
@@ -92,7 +92,7 @@ func inView(v *httpapi.Cluster, publishes bool, queueRuns func() bool) *Cause {
 }
 
 // leaderless describes the groups that have no leader, or returns nil.
-func leaderless(v *httpapi.Cluster, down []string) *Cause {
+func leaderless(v *apitypes.Cluster, down []string) *Cause {
 	var groups, needed []string
 	for i := range v.Groups {
 		if g := &v.Groups[i]; g.Leader == "" || slices.Contains(down, g.Leader) {
@@ -119,7 +119,7 @@ func queueRuns(ctx context.Context, c *cli.Context, a *api.Client) bool {
 	if !strings.HasPrefix(c.Command.ArgsUsage, "QUEUE") || c.IsSet("exchange") || c.NArg() == 0 {
 		return false
 	}
-	var q httpapi.Queue
-	err := a.Get(ctx, "queues/"+url.PathEscape(address.VhostOf(c))+"/"+url.PathEscape(c.Args().First()), &q)
+	var q apitypes.Queue
+	err := a.Get(ctx, "queues/"+url.PathEscape(brokerurl.VhostOf(c))+"/"+url.PathEscape(c.Args().First()), &q)
 	return err == nil && q.Node != "" && q.State == "running"
 }

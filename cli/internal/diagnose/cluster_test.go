@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func TestOnlyACauseThatFitsTheCommandIsNamed(t *testing.T) {
@@ -24,9 +24,9 @@ func TestOnlyACauseThatFitsTheCommandIsNamed(t *testing.T) {
 		{nil, "b3", "low on memory", true, true, "an alarm blocks publishers: b1 is low on memory"},
 		{nil, "b3", "low on memory", false, true, ""},
 	} {
-		v := &httpapi.Cluster{Name: "b1", Groups: []httpapi.ClusterGroup{{Group: httpapi.Group{ID: 2, Leader: c.leader}, Members: []string{"b3", "b4", "b5"}}}}
+		v := &apitypes.Cluster{Name: "b1", Groups: []apitypes.ClusterGroup{{Group: apitypes.Group{ID: 2, Leader: c.leader}, Members: []string{"b3", "b4", "b5"}}}}
 		for _, name := range []string{"b1", "b2", "b3", "b4", "b5"} {
-			v.Brokers = append(v.Brokers, httpapi.Broker{Name: name, Running: !slices.Contains(c.down, name)})
+			v.Brokers = append(v.Brokers, apitypes.Broker{Name: name, Running: !slices.Contains(c.down, name)})
 		}
 		v.Brokers[0].Alarm = c.alarm
 		got := ""

@@ -13,7 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/cli/internal/address"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
@@ -39,7 +39,7 @@ func Wrap(commands []*cli.Command) []*cli.Command {
 }
 
 func explain(c *cli.Context, err error) error {
-	brokers := address.InUse(c)
+	brokers := brokerurl.InUse(c)
 	if err == nil || brokers == nil || c.Context.Err() != nil || errors.Is(err, exit.ErrSilent) {
 		return err
 	}
@@ -63,7 +63,7 @@ func explain(c *cli.Context, err error) error {
 }
 
 // search looks for the causes that fit a failure. It returns nil if it finds none.
-func search(c *cli.Context, brokers *address.List, f *exit.Error, err error) *Cause {
+func search(c *cli.Context, brokers *brokerurl.List, f *exit.Error, err error) *Cause {
 	var reply *amqp.Error
 	switch text := f.Error(); {
 	case f.Code == exit.Connect:
@@ -73,7 +73,7 @@ func search(c *cli.Context, brokers *address.List, f *exit.Error, err error) *Ca
 		return OfCluster(c)
 	case f.Code == exit.Usage && strings.Contains(text, "answered 400"): // A TLS listener answers plain HTTP so.
 		return wrongScheme(c.Context, brokers)
-	case f.Code == exit.NotFound && address.ProtocolOf(c.Command) == address.HTTP:
+	case f.Code == exit.NotFound && brokerurl.ProtocolOf(c.Command) == brokerurl.HTTP:
 		return missingVhost(c, brokers)
 	case f.Code == exit.Timeout,
 		f.Code == exit.Undelivered && strings.Contains(text, "nacked"),

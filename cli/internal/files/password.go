@@ -9,8 +9,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/bytesize"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // maxPassword is the maximum size of a password input, in bytes.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/wrap"
+	"github.com/mirrormq/mirrormq/internal/text/wrap"
 	"github.com/urfave/cli/v2"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/wrap"
+	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
 // Layout arranges the help of one command. The zero value lists the command's own flags first, and

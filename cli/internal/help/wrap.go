@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/wrap"
+	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
 const (

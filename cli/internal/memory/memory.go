@@ -20,7 +20,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"github.com/mirrormq/mirrormq/internal/starvation"
+	"github.com/mirrormq/mirrormq/internal/host/starvation"
 )
 
 // Follow releases memory after bursts of load and maintains Go's memory limit, until ctx ends. It

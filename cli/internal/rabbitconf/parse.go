@@ -14,7 +14,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // Setting is a line of a rabbitmq.conf, or its equivalent from another source.

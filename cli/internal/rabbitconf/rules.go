@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
 )
 
 // rule defines how a key is translated. A key that ends in ".*" matches all keys with that prefix.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/bytesize"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // Translation holds the flags for a rabbitmq.conf, and the settings that were left out.

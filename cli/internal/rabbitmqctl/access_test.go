@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
 func TestAStoppedBrokerRemovesItsAccessFile(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/bytesize"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 var alarmCommands = []command{
@@ -25,7 +25,7 @@ type alarm struct {
 	Resource string `json:"resource"`
 }
 
-func alarmsOf(nodes []httpapi.Node) []alarm {
+func alarmsOf(nodes []apitypes.Node) []alarm {
 	alarms := []alarm{}
 	for _, n := range nodes {
 		if n.MemoryAlarm {
@@ -87,7 +87,7 @@ func listAlarms(ctx context.Context, x *ctl, _ []string) error {
 }
 
 func setWatermark(ctx context.Context, x *ctl, args []string) (err error) {
-	var limit httpapi.Size
+	var limit apitypes.Size
 	amount := args[len(args)-1]
 	switch {
 	case len(args) == 1:
@@ -102,11 +102,11 @@ func setWatermark(ctx context.Context, x *ctl, args []string) (err error) {
 		return badArgument("%v", err)
 	}
 	x.say("Setting memory threshold on %s to %s ...", x.broker, amount)
-	return x.adjust(ctx, httpapi.Settings{MemoryLimit: &limit})
+	return x.adjust(ctx, apitypes.Settings{MemoryLimit: &limit})
 }
 
 func setDiskFreeLimit(ctx context.Context, x *ctl, args []string) (err error) {
-	var limit httpapi.Size
+	var limit apitypes.Size
 	amount := args[len(args)-1]
 	switch {
 	case len(args) == 1:
@@ -122,7 +122,7 @@ func setDiskFreeLimit(ctx context.Context, x *ctl, args []string) (err error) {
 		return badArgument("%v", err)
 	}
 	x.say("Setting disk free limit on %s to %s ...", x.broker, amount)
-	return x.adjust(ctx, httpapi.Settings{DiskFreeLimit: &limit})
+	return x.adjust(ctx, apitypes.Settings{DiskFreeLimit: &limit})
 }
 
 func parseFraction(text string, most float64) (float64, error) {

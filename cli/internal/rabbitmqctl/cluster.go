@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var clusterCommands = []command{
@@ -30,7 +30,7 @@ func awaitNodes(ctx context.Context, x *ctl, args []string) error {
 		if err != nil && ctx.Err() == nil && exit.Classify(err).Code != exit.Timeout { // A starting broker answers 503.
 			return err
 		}
-		if len(slices.DeleteFunc(nodes, func(n httpapi.Node) bool { return !n.Running })) >= count {
+		if len(slices.DeleteFunc(nodes, func(n apitypes.Node) bool { return !n.Running })) >= count {
 			return nil
 		}
 		if base.Sleep(ctx, startPoll) != nil {
@@ -51,7 +51,7 @@ func joinCluster(ctx context.Context, x *ctl, args []string) error {
 		return err
 	}
 	_, host, _ := strings.Cut(args[0], "@")
-	if slices.ContainsFunc(nodes[1:], func(n httpapi.Node) bool { return n.Name == args[0] || n.Name == host }) {
+	if slices.ContainsFunc(nodes[1:], func(n apitypes.Node) bool { return n.Name == args[0] || n.Name == host }) {
 		return x.message("The node is already a member of this cluster")
 	}
 	return unsupported("a broker joins at its first start: run mirrormq serve --join HOST:PORT with an empty data directory")

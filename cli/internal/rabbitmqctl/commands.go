@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/wrap"
+	"github.com/mirrormq/mirrormq/internal/text/wrap"
 )
 
 // command is a command of RabbitMQ's tools.

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // startPoll is the retry interval while a command waits for the broker to start.
@@ -62,7 +62,7 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 			wait = min(answerTime, wait/time.Duration(left))
 		}
 		asking, cancel := context.WithTimeout(ctx, wait)
-		var o httpapi.Overview
+		var o apitypes.Overview
 		err = a.Get(asking, "overview?own=true", &o)
 		cancel()
 		a.Close()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var evalCommands = []command{
@@ -101,7 +101,7 @@ func evalLogin(ctx context.Context, x *ctl, binaries []string) (string, error) {
 	case !right:
 		return fmt.Sprintf(`{refused,%s,"user '~s' - invalid credentials",[%[1]s]}`, name), nil
 	}
-	var u httpapi.User
+	var u apitypes.User
 	if err := x.api.Get(ctx, api.UserPath(binaries[0]), &u); err != nil {
 		return "", err
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func TestEvalAnswersTheExpressionsOfProvisioningTools(t *testing.T) {
@@ -23,7 +23,7 @@ func TestEvalAnswersTheExpressionsOfProvisioningTools(t *testing.T) {
 		{`rabbit_access_control:check_user_pass_login(list_to_binary("app"), list_to_binary("a\"b\"$\\")).`, refused},
 		{`rabbit_auth_backend_internal:check_user_login(<<"app">>, [{password, <<"">>}]).`, refused},
 		{"node().", "b1"},
-		{"rabbit_misc:version().", `"` + httpapi.FollowedRabbitMQ + `"`},
+		{"rabbit_misc:version().", `"` + apitypes.FollowedRabbitMQ + `"`},
 		{"rabbit_mnesia:is_clustered().", "false"},
 		{"lists:keymember(rabbit, 1, application:which_applications()).", "true"},
 	} {

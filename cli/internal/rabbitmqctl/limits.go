@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var limitCommands = []command{
@@ -83,7 +83,7 @@ func listUserLimits(ctx context.Context, x *ctl, _ []string) error {
 
 func setUserLimits(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting user limits to \"%s\" for user %q ...", args[1], args[0])
-	var limits httpapi.Limits
+	var limits apitypes.Limits
 	if json.Unmarshal([]byte(args[1]), &limits) != nil {
 		return fail(exitUnavailable, `JSON decoding error. Reason: want an object of numbers, such as {"max-connections": 10}`)
 	}
@@ -92,7 +92,7 @@ func setUserLimits(ctx context.Context, x *ctl, args []string) error {
 			return fail(exitUnavailable, "a user has no limit %q: want %s", name, strings.Join(userLimitNames, " or "))
 		}
 	}
-	if err := x.api.Get(ctx, api.UserPath(args[0]), &httpapi.User{}); err != nil {
+	if err := x.api.Get(ctx, api.UserPath(args[0]), &apitypes.User{}); err != nil {
 		return noUser(args[0], err)
 	}
 	for name, most := range limits {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var listenerCommands = []command{
@@ -35,7 +35,7 @@ var purposes = map[string]string{
 	"http/prometheus": "Prometheus exporter API over HTTP",
 }
 
-func listenersOf(o *httpapi.Overview) []listener {
+func listenersOf(o *apitypes.Overview) []listener {
 	listeners := []listener{}
 	if o.Listeners == nil {
 		return listeners
@@ -56,7 +56,7 @@ func (l listener) String() string {
 
 // listeners returns the listeners of the connected broker.
 func (x *ctl) listeners(ctx context.Context) ([]listener, error) {
-	var o httpapi.Overview
+	var o apitypes.Overview
 	err := x.api.Get(ctx, "overview?own=true", &o)
 	return listenersOf(&o), err
 }

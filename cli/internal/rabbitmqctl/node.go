@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var nodeCommands = []command{
@@ -149,7 +149,7 @@ func (x *ctl) control(ctx context.Context, method, path string, body any) error 
 	return asUnavailable(ctx, asInvalid(err))
 }
 
-func (x *ctl) adjust(ctx context.Context, to httpapi.Settings) error {
+func (x *ctl) adjust(ctx context.Context, to apitypes.Settings) error {
 	return x.control(ctx, http.MethodPut, "settings", to)
 }
 
@@ -158,13 +158,13 @@ var errStopped = fail(exitUsage, "this command requires the 'rabbit' app to be r
 
 // isStopped reports whether stop_app is in force.
 func (x *ctl) isStopped(ctx context.Context) bool {
-	var state httpapi.Clients
-	return x.api.Get(ctx, "broker/clients", &state) == nil && state == httpapi.ClientsStopped
+	var state apitypes.Clients
+	return x.api.Get(ctx, "broker/clients", &state) == nil && state == apitypes.ClientsStopped
 }
 
 func stopApp(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Stopping rabbit application on node %s ...", x.broker)
-	return x.adjust(ctx, httpapi.Settings{Clients: httpapi.ClientsStopped})
+	return x.adjust(ctx, apitypes.Settings{Clients: apitypes.ClientsStopped})
 }
 
 func startApp(ctx context.Context, x *ctl, _ []string) error {
@@ -173,7 +173,7 @@ func startApp(ctx context.Context, x *ctl, _ []string) error {
 		return fail(exitUnavailable, "unable to perform an operation on node '%s': start it with mirrormq serve", x.broker)
 	}
 	if x.isStopped(ctx) {
-		if err := x.adjust(ctx, httpapi.Settings{Clients: httpapi.ClientsServed}); err != nil {
+		if err := x.adjust(ctx, apitypes.Settings{Clients: apitypes.ClientsServed}); err != nil {
 			return err
 		}
 	}
@@ -182,19 +182,19 @@ func startApp(ctx context.Context, x *ctl, _ []string) error {
 
 func suspendListeners(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Will suspend client connection listeners on node %s. The node will no longer accept client connections!", x.broker)
-	return x.setListeners(ctx, httpapi.ClientsSuspended)
+	return x.setListeners(ctx, apitypes.ClientsSuspended)
 }
 
 func resumeListeners(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Will resume client connection listeners on node %s. The node will now accept client connections", x.broker)
-	return x.setListeners(ctx, httpapi.ClientsServed)
+	return x.setListeners(ctx, apitypes.ClientsServed)
 }
 
-func (x *ctl) setListeners(ctx context.Context, state httpapi.Clients) error {
+func (x *ctl) setListeners(ctx context.Context, state apitypes.Clients) error {
 	if x.isStopped(ctx) {
 		return errStopped
 	}
-	return x.adjust(ctx, httpapi.Settings{Clients: state})
+	return x.adjust(ctx, apitypes.Settings{Clients: state})
 }
 
 // logLevels translates RabbitMQ's log levels. The broker's gravest records have the level "error".
@@ -209,7 +209,7 @@ func setLogLevel(ctx context.Context, x *ctl, args []string) error {
 		return fail(exitUnavailable, "level %s is not supported. Try one of debug, info, warning, error, critical, none", args[0])
 	}
 	x.say("Setting log level to %q ...", args[0])
-	return x.adjust(ctx, httpapi.Settings{LogLevel: &level})
+	return x.adjust(ctx, apitypes.Settings{LogLevel: &level})
 }
 
 func collectGarbage(ctx context.Context, x *ctl, _ []string) error {

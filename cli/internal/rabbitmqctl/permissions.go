@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var permissionCommands = []command{
@@ -34,13 +34,13 @@ func listUserPermissions(ctx context.Context, x *ctl, args []string) error {
 
 func setPermissions(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting permissions for user %q in vhost %q ...", args[0], x.vhost())
-	p := httpapi.Permission{User: args[0], Vhost: x.vhost(), Configure: args[1], Write: args[2], Read: args[3]}
+	p := apitypes.Permission{User: args[0], Vhost: x.vhost(), Configure: args[1], Write: args[2], Read: args[3]}
 	return x.setPermission(ctx, args[0], api.PermissionPath(x.vhost(), args[0]), p)
 }
 
 func setPermissionsGlobally(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting permissions for user %q in all virtual hosts ...", args[0])
-	var vhosts []httpapi.Vhost
+	var vhosts []apitypes.Vhost
 	if err := x.api.Get(ctx, "vhosts?columns=name", &vhosts); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func listUserTopicPermissions(ctx context.Context, x *ctl, args []string) error 
 
 func setTopicPermissions(ctx context.Context, x *ctl, args []string) error {
 	x.say("Setting topic permissions on %q for user %q in vhost %q ...", args[1], args[0], x.vhost())
-	p := httpapi.TopicPermission{User: args[0], Vhost: x.vhost(), Exchange: args[1], Write: args[2], Read: args[3]}
+	p := apitypes.TopicPermission{User: args[0], Vhost: x.vhost(), Exchange: args[1], Write: args[2], Read: args[3]}
 	return x.setPermission(ctx, args[0], topicPermissionPath(x.vhost(), args[0]), p)
 }
 

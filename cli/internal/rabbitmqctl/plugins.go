@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var pluginCommands = []command{
@@ -56,9 +56,9 @@ func listPlugins(ctx context.Context, x *ctl, args []string) error {
 			fmt.Fprintln(x.out, name)
 		case x.has("verbose"):
 			fmt.Fprintf(x.out, "[%s] %s\n     Version:     \t%s\n     Dependencies:\t[%s]\n     Description: \tbuilt into MirrorMQ\n",
-				marks, name, httpapi.FollowedRabbitMQ, strings.Join(dependenciesOf(name), ","))
+				marks, name, apitypes.FollowedRabbitMQ, strings.Join(dependenciesOf(name), ","))
 		default:
-			fmt.Fprintf(x.out, "[%s] %-*s %s\n", marks, width, name, httpapi.FollowedRabbitMQ)
+			fmt.Fprintf(x.out, "[%s] %-*s %s\n", marks, width, name, apitypes.FollowedRabbitMQ)
 		}
 	}
 	return nil
@@ -78,7 +78,7 @@ func (p *pluginSet) stateOf(name string) string {
 func (p *pluginSet) describe(names []string) object {
 	plugins := []object{}
 	for _, name := range names {
-		plugins = append(plugins, object{"name": name, "version": httpapi.FollowedRabbitMQ, "enabled": p.stateOf(name), "running": slices.Contains(p.running(), name)})
+		plugins = append(plugins, object{"name": name, "version": apitypes.FollowedRabbitMQ, "enabled": p.stateOf(name), "running": slices.Contains(p.running(), name)})
 	}
 	return object{"format": "normal", "plugins": plugins, "status": map[bool]string{true: "running", false: "node_down"}[p.online]}
 }

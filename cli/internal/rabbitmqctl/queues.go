@@ -11,7 +11,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var queueCommands = []command{
@@ -110,7 +110,7 @@ func deleteQueue(ctx context.Context, x *ctl, args []string) error {
 		}
 	}
 	x.say("Deleting queue '%s' on vhost '%s' %s...", args[0], x.vhost(), strings.Join(conditions, "and "))
-	var q httpapi.Queue
+	var q apitypes.Queue
 	path := x.pathOf("queues", args[0])
 	err := x.api.Get(ctx, path, &q)
 	if err == nil {

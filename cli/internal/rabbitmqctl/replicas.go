@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // replicaCommands are the commands of rabbitmq-queues. They accept any queue, because MirrorMQ
@@ -58,7 +58,7 @@ func peek(ctx context.Context, x *ctl, args []string) error {
 	}
 	x.say("Peeking at quorum queue %s at position %d on node %s ...", args[0], position, x.broker)
 	for after := new(string); after != nil; {
-		var page httpapi.Browsed
+		var page apitypes.Browsed
 		if err := x.api.Get(ctx, x.pathOf("queues", args[0])+"/messages?count=1000&truncate=64&after="+*after, &page); err != nil {
 			return x.noQueue(err)
 		}
@@ -75,7 +75,7 @@ func peek(ctx context.Context, x *ctl, args []string) error {
 	return fail(exitUnavailable, "Target queue does not have a message at that position")
 }
 
-func (x *ctl) writeMessage(m *httpapi.BrowsedMessage) error {
+func (x *ctl) writeMessage(m *apitypes.BrowsedMessage) error {
 	fields := object{"payload (max 64 bytes)": m.Payload, "exchange": m.Exchange, "routing_keys": []string{m.RoutingKey}}
 	properties, _ := m.Properties.(object)
 	maps.Copy(fields, properties)

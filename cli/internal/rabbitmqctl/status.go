@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var statusCommands = []command{
@@ -24,7 +24,7 @@ var statusCommands = []command{
 }
 
 func printVersion(_ context.Context, x *ctl, _ []string) error {
-	return x.answer(httpapi.FollowedRabbitMQ, object{"version": httpapi.FollowedRabbitMQ})
+	return x.answer(apitypes.FollowedRabbitMQ, object{"version": apitypes.FollowedRabbitMQ})
 }
 
 func serverVersion(ctx context.Context, x *ctl, _ []string) error {
@@ -37,12 +37,12 @@ func serverVersion(ctx context.Context, x *ctl, _ []string) error {
 }
 
 // nodes returns all brokers, with the connected broker first.
-func (x *ctl) nodes(ctx context.Context) ([]httpapi.Node, error) {
-	var nodes []httpapi.Node
+func (x *ctl) nodes(ctx context.Context) ([]apitypes.Node, error) {
+	var nodes []apitypes.Node
 	if err := x.api.Get(ctx, "nodes", &nodes); err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(nodes, func(n httpapi.Node) bool { return n.Name == x.broker }); i > 0 {
+	if i := slices.IndexFunc(nodes, func(n apitypes.Node) bool { return n.Name == x.broker }); i > 0 {
 		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
 	}
 	if len(nodes) == 0 {
@@ -114,7 +114,7 @@ func report(ctx context.Context, x *ctl, _ []string) error {
 		}
 		return nil
 	}
-	var vhosts []httpapi.Vhost
+	var vhosts []apitypes.Vhost
 	err := cmp.Or(run(x, status, clusterStatus, listConnections, listChannels, listGlobalParameters), x.api.Get(ctx, "vhosts?columns=name", &vhosts))
 	for i := 0; i < len(vhosts) && err == nil; i++ {
 		err = run(x.at(vhosts[i].Name), listQueues, listExchanges, listBindings, listPermissions, policies.list, listParameters)
@@ -132,7 +132,7 @@ func status(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	var o httpapi.Overview
+	var o apitypes.Overview
 	var vhosts []json.RawMessage
 	if err := cmp.Or(x.api.Get(ctx, "overview?own=true", &o), x.api.Get(ctx, "vhosts?columns=name", &vhosts)); err != nil {
 		return err
@@ -178,7 +178,7 @@ func clusterStatus(ctx context.Context, x *ctl, _ []string) error {
 	if err != nil {
 		return err
 	}
-	var o httpapi.Overview
+	var o apitypes.Overview
 	if err := x.api.Get(ctx, "overview", &o); err != nil {
 		return err
 	}

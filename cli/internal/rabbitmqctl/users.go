@@ -14,7 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var userCommands = []command{
@@ -81,7 +81,7 @@ func changePassword(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	var u httpapi.User
+	var u apitypes.User
 	if err := x.api.Get(ctx, api.UserPath(args[0]), &u); err != nil {
 		return noUser(args[0], err)
 	}
@@ -90,7 +90,7 @@ func changePassword(ctx context.Context, x *ctl, args []string) error {
 
 func clearPassword(ctx context.Context, x *ctl, args []string) error {
 	x.say("Clearing password for user %q ...", args[0])
-	var u httpapi.User
+	var u apitypes.User
 	if err := x.api.Get(ctx, api.UserPath(args[0]), &u); err != nil {
 		return noUser(args[0], err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 var vhostCommands = []command{
@@ -75,7 +75,7 @@ func (x *ctl) vhostMetadata() object {
 
 // changeVhost sets the given fields of an existing vhost, and keeps the others.
 func (x *ctl) changeVhost(ctx context.Context, name string, fields object) error {
-	var v httpapi.Vhost
+	var v apitypes.Vhost
 	if err := x.api.Get(ctx, api.VhostPath(name), &v); exit.IsNotFound(err) {
 		return fail(exitBadData, "Virtual host %q does not exist", name)
 	} else if err != nil {
@@ -113,7 +113,7 @@ func inVhost(name string, err error) error {
 
 // checkVhost returns an error unless the vhost of the command line exists.
 func (x *ctl) checkVhost(ctx context.Context) error {
-	return inVhost(x.vhost(), x.api.Get(ctx, api.VhostPath(x.vhost()), &httpapi.Vhost{}))
+	return inVhost(x.vhost(), x.api.Get(ctx, api.VhostPath(x.vhost()), &apitypes.Vhost{}))
 }
 
 func restartVhost(ctx context.Context, x *ctl, _ []string) error {

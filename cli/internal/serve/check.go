@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/bytesize"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // checkServing prints what a broker would do with the given configuration, or returns all errors

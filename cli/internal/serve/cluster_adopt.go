@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
 // adoptPoll is the interval at which localBroker.adopt polls for a manually started broker, and then

@@ -5,7 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 )
 
 // After a broker has crashed, another process may get its process id. The test's own process plays

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 func clusterOpenCommand() *cli.Command {
@@ -49,8 +49,8 @@ func openCluster(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	o := httpapi.Opening{Backbone: c.String("backbone"), Secret: secret, Copies: c.Int("copies"), Groups: c.Int("groups")}
-	var opened httpapi.Opening
+	o := apitypes.Opening{Backbone: c.String("backbone"), Secret: secret, Copies: c.Int("copies"), Groups: c.Int("groups")}
+	var opened apitypes.Opening
 	err = api.With(c, func(ctx context.Context, a *api.Client) error {
 		return a.Do(ctx, http.MethodPost, "cluster/open", o, &opened)
 	})

@@ -17,7 +17,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 )
 
 // portFlags lists the flags for the brokers' ports, in the order of clusterPorts' result.

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // maxConfig is the maximum size of a configuration file, in bytes.

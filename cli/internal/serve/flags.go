@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/bytesize"
-	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // envName returns the environment variable for a flag of serve.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 )
 
 // rabbitDirectory returns a directory with the given files. DIR in a file's text is replaced with

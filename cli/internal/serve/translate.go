@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
 // TranslateCommand returns the command "translate".

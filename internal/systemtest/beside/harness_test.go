@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"

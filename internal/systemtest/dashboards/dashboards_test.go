@@ -15,8 +15,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -74,7 +74,7 @@ func TestDashboardsMatchClientCounts(t *testing.T) {
 
 // metricsOf returns the address at which a broker serves metrics under RabbitMQ's names.
 func metricsOf(t *testing.T, b *launch.Broker) string {
-	var o httpapi.Overview
+	var o apitypes.Overview
 	ask(t, b, "overview?own=true", &o)
 	for _, l := range *o.Listeners {
 		if l.Protocol == "http/prometheus" {
@@ -113,7 +113,7 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 		var nodes []map[string]json.RawMessage
 		ask(t, b, "nodes?own=true", &nodes)
 		for _, n := range nodes {
-			var groups []httpapi.Group
+			var groups []apitypes.Group
 			if json.Unmarshal(n["groups"], &groups) != nil || len(groups) == 0 {
 				continue // This entry describes another broker.
 			}

@@ -10,8 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
+	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // rawConnection writes raw frames, for sequences that no client library sends.

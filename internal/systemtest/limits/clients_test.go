@@ -12,10 +12,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // unreadExchange is a fanout exchange that is bound to the queues "metered<N>", from N = firstUnread

@@ -14,11 +14,11 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // growth is a broker with 512 MiB, and a channel to it that never publishes.
@@ -71,7 +71,7 @@ func (g growth) declare(name string, durable bool, arguments amqp.Table) {
 	testsupport.Must(g.t, err)
 }
 
-func (g growth) queue(name string) (q httpapi.Queue) {
+func (g growth) queue(name string) (q apitypes.Queue) {
 	g.t.Helper()
 	testsupport.Must(g.t, g.api().Get(g.t.Context(), "/api/queues/%2F/"+name, &q))
 	return q

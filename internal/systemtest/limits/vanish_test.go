@@ -15,9 +15,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	wire "github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	wire "github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish")

@@ -6,8 +6,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -17,7 +17,7 @@ func TestTheWayBackWorksFromEachStep(t *testing.T) {
 	t.Parallel()
 	steps := allSteps[:len(allSteps)-1]
 	if testing.Short() {
-		steps = []string{httpapi.StepBridge}
+		steps = []string{apitypes.StepBridge}
 	}
 	rabbit := startRabbitMQ(t)
 	for _, step := range steps {
@@ -46,13 +46,13 @@ func TestTheWayBackWorksFromEachStep(t *testing.T) {
 func (o *operator) goBackFrom(step, vhost string) {
 	o.t.Helper()
 	start := o.from(mover, "--yes", "--detach")
-	if step == httpapi.StepMake {
+	if step == apitypes.StepMake {
 		o.beginAndHold(step, start...).succeed()
 		o.turnBack()
 		return
 	}
 	o.begin(start...).succeed()
-	o.awaitStep(httpapi.StepBridge)
+	o.awaitStep(apitypes.StepBridge)
 	o.moveOneOfEach(newSide)
 
 	// The old broker has never seen this queue, but must end up with its messages.
@@ -62,18 +62,18 @@ func (o *operator) goBackFrom(step, vhost string) {
 	o.with(newSide, vhost, func(channel *amqp091.Channel) error { return late.fill(channel, 100) })
 
 	switch step {
-	case httpapi.StepDrain:
+	case apitypes.StepDrain:
 		// The drain can't end while a client at the old broker holds an unacked message.
 		o.with(oldSide, vhost, func(channel *amqp091.Channel) error {
 			if _, got, err := channel.Get(o.backlog[0].name, false); err != nil || !got {
 				return errors.Join(err, errors.New("got no waiting message from the old broker"))
 			}
 			o.begin("--drain", "--detach").succeed()
-			o.await("a part of the backlog has moved", func(m httpapi.Migration) bool { return m.Step == step && movedBacklog(m) > 0 })
+			o.await("a part of the backlog has moved", func(m apitypes.Migration) bool { return m.Step == step && movedBacklog(m) > 0 })
 			o.turnBack()
 			return nil
 		})
-	case httpapi.StepCompare, httpapi.StepReady:
+	case apitypes.StepCompare, apitypes.StepReady:
 		o.moveOneOfEach(newSide)
 		o.awaitStep(step)
 		o.turnBack()
@@ -86,5 +86,5 @@ func (o *operator) turnBack() {
 	o.t.Helper()
 	o.begin("--back", "--detach").succeed()
 	o.gate.open()
-	o.await("the way back", func(m httpapi.Migration) bool { return m.Back })
+	o.await("the way back", func(m apitypes.Migration) bool { return m.Back })
 }

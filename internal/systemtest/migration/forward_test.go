@@ -10,8 +10,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -23,7 +23,7 @@ type killPlan struct {
 	takeover bool
 }
 
-var allSteps = []string{httpapi.StepMake, httpapi.StepBridge, httpapi.StepDrain, httpapi.StepCompare, httpapi.StepReady, httpapi.StepFinish}
+var allSteps = []string{apitypes.StepMake, apitypes.StepBridge, apitypes.StepDrain, apitypes.StepCompare, apitypes.StepReady, apitypes.StepFinish}
 
 // shortWaits holds the flags that shorten the waits of the steps.
 var shortWaits = []string{"--quiet-time", "4s"}
@@ -33,7 +33,7 @@ func TestAMigrationKeepsEveryMessage(t *testing.T) {
 	if testing.Short() {
 		options = shortWaits
 	}
-	migrate(t, 100_000, killPlan{victim: newSide, steps: []string{httpapi.StepDrain}}, options)
+	migrate(t, 100_000, killPlan{victim: newSide, steps: []string{apitypes.StepDrain}}, options)
 }
 
 func TestEachSideIsKilledInEachStep(t *testing.T) {
@@ -66,35 +66,35 @@ func migrate(t *testing.T, messages int, kills killPlan, options []string) {
 	}
 	start := o.from(mover, "--yes")
 	disturb(stepLook, o.beginAndHold(stepLook, start...))
-	disturb(httpapi.StepMake, o.beginAndHold(httpapi.StepMake, start...))
+	disturb(apitypes.StepMake, o.beginAndHold(apitypes.StepMake, start...))
 
 	c := o.begin(start...)
-	o.awaitStep(httpapi.StepBridge)
+	o.awaitStep(apitypes.StepBridge)
 	o.moveOneOfEach(newSide)
 	// The finish relies on RabbitMQ's list of connections, which can be empty just after a restart.
-	o.await("the remaining clients are listed", func(m httpapi.Migration) bool { return m.ClientCount >= len(o.flows) })
+	o.await("the remaining clients are listed", func(m apitypes.Migration) bool { return m.ClientCount >= len(o.flows) })
 	o.expectRefusal("--finish")
-	disturb(httpapi.StepBridge, c.awaitOutput())
+	disturb(apitypes.StepBridge, c.awaitOutput())
 	o.awaitFlow()
 	o.moveOneOfEach(newSide)
 	o.note("all clients have moved")
 
 	c = o.begin().awaitOutput()
-	o.await("a part of the backlog has moved", func(m httpapi.Migration) bool { return movedBacklog(m) > messages/10 })
+	o.await("a part of the backlog has moved", func(m apitypes.Migration) bool { return movedBacklog(m) > messages/10 })
 	o.interrupt(c)
 	if m, err := o.gate.status(t.Context()); err != nil || movedBacklog(m) >= messages {
 		t.Fatalf("the drain has ended before the kill, or the status is unknown (error: %v)", err)
 	}
-	disturb(httpapi.StepDrain, c)
+	disturb(apitypes.StepDrain, c)
 
 	c = o.begin()
-	o.awaitStep(httpapi.StepCompare)
-	disturb(httpapi.StepCompare, c.awaitOutput())
+	o.awaitStep(apitypes.StepCompare)
+	disturb(apitypes.StepCompare, c.awaitOutput())
 	c = o.begin()
 	o.note("the command says:\n%s", c.succeed())
-	disturb(httpapi.StepReady, c)
+	disturb(apitypes.StepReady, c)
 	o.begin().succeed()
-	disturb(httpapi.StepFinish, o.beginAndHold(httpapi.StepFinish, "--finish"))
+	disturb(apitypes.StepFinish, o.beginAndHold(apitypes.StepFinish, "--finish"))
 	o.awaitFlow()
 	o.finish(newSide, "--finish")
 	o.checkAfterFinish()
@@ -141,7 +141,7 @@ func (o *operator) expectRefusal(args ...string) {
 }
 
 // movedBacklog returns how many waiting messages have reached the new cluster.
-func movedBacklog(m httpapi.Migration) (n int) {
+func movedBacklog(m apitypes.Migration) (n int) {
 	for _, q := range m.Queues {
 		if strings.HasPrefix(q.Name, "backlog") {
 			n += int(q.Moved)

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -110,7 +110,7 @@ func (g *gate) open() {
 }
 
 // status returns the migration's status from the first broker that answers.
-func (g *gate) status(ctx context.Context) (m httpapi.Migration, err error) {
+func (g *gate) status(ctx context.Context) (m apitypes.Migration, err error) {
 	for _, address := range g.cluster {
 		if err = (systemtest.API{URL: address}).Get(ctx, "/api/migration", &m); err == nil {
 			break

@@ -10,8 +10,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -44,8 +44,8 @@ func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 	linked := o.addLinks()
 	stopResponder := o.startResponder()
 
-	o.beginAndHold(httpapi.StepMake, o.from(mover, "--yes", "--detach")...).succeed()
-	o.withoutNode(0, func() { o.gate.open(); o.awaitStep(httpapi.StepBridge) })
+	o.beginAndHold(apitypes.StepMake, o.from(mover, "--yes", "--detach")...).succeed()
+	o.withoutNode(0, func() { o.gate.open(); o.awaitStep(apitypes.StepBridge) })
 	o.moveOneOfEach(newSide)
 	awaitAnswers, stopRequester := o.startRequester()
 	for i := range old.brokers { // Each of the migration's connections dies at least once.
@@ -60,18 +60,18 @@ func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 	o.moveOneOfEach(newSide)
 
 	o.begin("--drain", "--detach").succeed()
-	o.awaitStep(httpapi.StepDrain) // The responder and the busy links keep the migration there.
+	o.awaitStep(apitypes.StepDrain) // The responder and the busy links keep the migration there.
 	o.withoutNode(1, o.expectRefusedFinish)
 	stopResponder()
-	o.awaitStep(httpapi.StepReady)
+	o.awaitStep(apitypes.StepReady)
 	o.withoutNode(2, o.expectRefusedFinish)
 	o.begin().succeed()
 
-	o.beginAndHold(httpapi.StepFinish, "--finish", "--detach").succeed()
+	o.beginAndHold(apitypes.StepFinish, "--finish", "--detach").succeed()
 	o.withoutNode(0, func() { o.gate.open(); o.awaitDeadNode() })
 	wait.Within(t, patience, "the lock-out", func() error { return errorUnless(strings.Contains(old.get("user-limits"), "app")) })
 	o.withoutNode(1, func() { o.kill(newSide, true) })
-	done := o.await("step done", func(m httpapi.Migration) bool { return m.Step == httpapi.StepDone })
+	done := o.await("step done", func(m apitypes.Migration) bool { return m.Step == apitypes.StepDone })
 	o.awaitFlow()
 	o.checkLinks(linked, done)
 	o.finish(newSide)
@@ -92,7 +92,7 @@ func (o *operator) withoutNode(i int, meanwhile func()) {
 	meanwhile()
 	o.note("node %d starts", i+1)
 	o.sites[oldSide].restart(i)
-	o.await("all nodes are up", func(m httpapi.Migration) bool { return len(m.OldBroker.NodesDown) == 0 })
+	o.await("all nodes are up", func(m apitypes.Migration) bool { return len(m.OldBroker.NodesDown) == 0 })
 	for _, q := range o.queues() {
 		q.doubt(oldSide)
 	}
@@ -100,7 +100,7 @@ func (o *operator) withoutNode(i int, meanwhile func()) {
 
 func (o *operator) awaitDeadNode() (name string) {
 	o.t.Helper()
-	return o.await("the dead node is shown", func(m httpapi.Migration) bool { return len(m.OldBroker.NodesDown) == 1 }).OldBroker.NodesDown[0]
+	return o.await("the dead node is shown", func(m apitypes.Migration) bool { return len(m.OldBroker.NodesDown) == 1 }).OldBroker.NodesDown[0]
 }
 
 func (o *operator) expectRefusedFinish() {
@@ -148,7 +148,7 @@ func (o *operator) addLinks() []*flow {
 
 // checkLinks checks that only the new cluster has the links, and that they have passed every message.
 // A link may repeat messages without a flag, so the ledger does not judge these flows further.
-func (o *operator) checkLinks(linked []*flow, done httpapi.Migration) {
+func (o *operator) checkLinks(linked []*flow, done apitypes.Migration) {
 	o.t.Helper()
 	leftOut := slices.DeleteFunc(done.LeftOut, func(text string) bool { return strings.Contains(text, "user 'guest'") }) // It migrates.
 	if left := o.sites[oldSide].get("parameters"); strings.Contains(left, "uri") || len(done.Warnings)+len(leftOut) > 0 {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -145,7 +145,7 @@ func (o *operator) beginAndHold(step string, args ...string) *command {
 }
 
 // await waits until the migration's status meets a condition.
-func (o *operator) await(condition string, is func(httpapi.Migration) bool) (m httpapi.Migration) {
+func (o *operator) await(condition string, is func(apitypes.Migration) bool) (m apitypes.Migration) {
 	o.t.Helper()
 	wait.Within(o.t, patience, condition, func() (err error) {
 		if m, err = o.gate.status(o.t.Context()); err == nil && !is(m) {
@@ -159,20 +159,20 @@ func (o *operator) await(condition string, is func(httpapi.Migration) bool) (m h
 
 func (o *operator) awaitStep(step string) {
 	o.t.Helper()
-	o.await("step "+step, func(m httpapi.Migration) bool { return m.Step == step })
+	o.await("step "+step, func(m apitypes.Migration) bool { return m.Step == step })
 }
 
 // finish finishes the migration, and then checks every message on the side that stays.
 func (o *operator) finish(stays side, args ...string) {
 	o.t.Helper()
 	o.note("the command says:\n%s", o.begin(args...).succeed())
-	var told httpapi.Migration
+	var told apitypes.Migration
 	must(o.t, json.Unmarshal([]byte(o.begin("--json").succeed()), &told))
-	if told.Step != httpapi.StepDone {
+	if told.Step != apitypes.StepDone {
 		o.t.Fatalf("after %v the step is %s, want done", args, told.Step)
 	}
 	o.judge(stays, func(q *queue) int {
-		i := slices.IndexFunc(told.Queues, func(m httpapi.MigrationQueue) bool { return m.Vhost == q.vhost && m.Name == q.name })
+		i := slices.IndexFunc(told.Queues, func(m apitypes.MigrationQueue) bool { return m.Vhost == q.vhost && m.Name == q.name })
 		if i < 0 {
 			return 0
 		}
@@ -186,7 +186,7 @@ func (o *operator) kill(victim side, takeover bool) {
 	o.t.Helper()
 	s, i, node := o.sites[victim], 0, ""
 	if victim == newSide {
-		node = o.await("a broker runs the migration", func(m httpapi.Migration) bool { return m.Node != "" }).Node
+		node = o.await("a broker runs the migration", func(m apitypes.Migration) bool { return m.Node != "" }).Node
 		_, err := fmt.Sscanf(node, "b%d", &i)
 		must(o.t, err)
 		i--
@@ -194,7 +194,7 @@ func (o *operator) kill(victim side, takeover bool) {
 	s.brokers[i].Kill()
 	o.note("%v %s is killed", victim, node)
 	if victim == newSide && takeover {
-		o.await("another broker has the migration", func(m httpapi.Migration) bool { return m.Node != "" && m.Node != node })
+		o.await("another broker has the migration", func(m apitypes.Migration) bool { return m.Node != "" && m.Node != node })
 	}
 	s.restart(i)
 	o.note("%v %s runs again", victim, node)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/procstat"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )

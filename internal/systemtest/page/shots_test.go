@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -29,6 +29,6 @@ func TestShootEveryView(t *testing.T) {
 // browser returns the command that runs one of the page's scripts against a broker.
 func browser(t *testing.T, script string, broker *launch.Broker) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "node", ".tests/"+script+".mjs")
-	cmd.Dir, cmd.Env, cmd.Stderr = "../../page/web", append(os.Environ(), "HTTP_URL="+broker.HTTPURL()), os.Stderr
+	cmd.Dir, cmd.Env, cmd.Stderr = "../../../broker/internal/api/page/web", append(os.Environ(), "HTTP_URL="+broker.HTTPURL()), os.Stderr
 	return cmd
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Source this file to find the RabbitMQ in the directory $RABBIT_PREFIX, or else Debian's, as
-# internal/launch does. The status is 1 if Debian's is missing. A wrong RABBIT_PREFIX ends the script.
+# internal/host/launch does. The status is 1 if Debian's is missing. A wrong RABBIT_PREFIX ends the script.
 #
 #   rabbit_scripts  the directory of rabbitmq-server and rabbitmqctl
 #   rabbit_admin    the Python program rabbitmqadmin, which may not be executable

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/backup"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -63,7 +63,7 @@ func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 
 	_, err = file.Seek(0, io.SeekStart)
 	r.must(err)
-	in, err := backup.NewReader(file)
+	in, err := backupfile.NewReader(file)
 	r.must(err)
 	summary, err := in.Summarize(func(uint64) {})
 	r.must(err)

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -33,7 +33,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 			g := startGrowing(t)
 			g.phase("one broker", func() { g.wait(time.Second) })
 			g.phase("three brokers", func() {
-				g.order(g.cluster.Brokers[0], "open", httpapi.Opening{Backbone: g.cluster.Brokers[0].Backbone, Secret: growSecret})
+				g.order(g.cluster.Brokers[0], "open", apitypes.Opening{Backbone: g.cluster.Brokers[0].Backbone, Secret: growSecret})
 				g.grow(3, 2)
 				g.spreads()
 			})
@@ -50,7 +50,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 			g.phase("two new brokers join", func() { g.grow(3, 2) })
 			for _, copies := range []int{5, 3} {
 				g.phase(fmt.Sprint(copies, " copies"), func() {
-					g.order(g.asked(), "settings", httpapi.ClusterSettings{Copies: copies})
+					g.order(g.asked(), "settings", apitypes.ClusterSettings{Copies: copies})
 					g.settles(copies)
 				})
 			}

@@ -10,7 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 const (
@@ -175,7 +175,7 @@ func (j *joining) settles(b *Broker) {
 // shared reports whether the cluster is balanced. In a balanced cluster no copy is moving, and each
 // group has all its copies and is led by its preferred leader. The numbers of copies per broker
 // differ by at most one.
-func shared(cluster httpapi.Cluster) bool {
+func shared(cluster apitypes.Cluster) bool {
 	copies := make(map[string]int)
 	for _, b := range cluster.Brokers {
 		copies[b.Name] = 0
@@ -199,7 +199,7 @@ func shared(cluster httpapi.Cluster) bool {
 }
 
 // state returns a broker's membership state, or "" if it is not a member.
-func state(cluster httpapi.Cluster, b *Broker) string {
+func state(cluster apitypes.Cluster, b *Broker) string {
 	for _, member := range cluster.Brokers {
 		if member.Name == b.Name {
 			return member.State

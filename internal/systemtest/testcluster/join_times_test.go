@@ -11,10 +11,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/bytesize"
-	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 var joinTimes = flag.Bool("join-times", false, "measure how long a broker takes to join, and what that costs clients")

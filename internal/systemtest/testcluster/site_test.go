@@ -14,7 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
@@ -81,17 +81,17 @@ func (s *site) setWires(there, back proxy.Mode) {
 }
 
 // link returns the status of the site's only link, or the zero value if the status is unavailable.
-func (s *site) link() httpapi.Link {
-	var links []httpapi.Link
+func (s *site) link() apitypes.Link {
+	var links []apitypes.Link
 	err := s.living().get(s.ctx, "/api/links", &links)
 	if err != nil || len(links) != 1 {
-		return httpapi.Link{}
+		return apitypes.Link{}
 	}
 	return links[0]
 }
 
 // awaitLink waits until the link's status meets a condition, and returns that status.
-func (s *site) awaitLink(what string, is func(httpapi.Link) bool) (l httpapi.Link) {
+func (s *site) awaitLink(what string, is func(apitypes.Link) bool) (l apitypes.Link) {
 	s.t.Helper()
 	for deadline := time.Now().Add(recoverTime); ; s.wait(200 * time.Millisecond) {
 		if l = s.link(); l.Node != "" && is(l) {
@@ -104,7 +104,7 @@ func (s *site) awaitLink(what string, is func(httpapi.Link) bool) (l httpapi.Lin
 }
 
 // killLinkBroker kills the broker that has the link.
-func (s *site) killLinkBroker(l httpapi.Link) *Broker {
+func (s *site) killLinkBroker(l apitypes.Link) *Broker {
 	for _, b := range s.cluster.Brokers {
 		if b.Name == l.Node {
 			s.cluster.Kill(b)
@@ -164,7 +164,7 @@ func (s *site) publishUntil(running context.Context) bool {
 
 // backlog returns the number of messages that wait on this site for the other site's link.
 func (s *site) backlog() (messages uint64, err error) {
-	var queues []httpapi.Queue
+	var queues []apitypes.Queue
 	err = s.living().get(s.ctx, "/api/queues", &queues)
 	for _, q := range queues {
 		if strings.HasPrefix(q.Name, "federation: ") {

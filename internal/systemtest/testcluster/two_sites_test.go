@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
@@ -44,7 +44,7 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 		s.federateFrom(sites[1-i])
 	}
 	for _, s := range sites {
-		l := s.awaitLink("runs", func(l httpapi.Link) bool { return l.State == httpapi.LinkRunning })
+		l := s.awaitLink("runs", func(l apitypes.Link) bool { return l.State == apitypes.LinkRunning })
 		if l.ExactlyOnce == *atLeastOnce {
 			t.Fatalf("the link of %s has exactly_once %v, want the opposite", s.name, l.ExactlyOnce)
 		}
@@ -56,22 +56,22 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 	// The links' brokers die while the sites are connected.
 	victims, killed := sites.killWithUnacked(proxy.Passes)
 	sites.reconnect()
-	sites.awaitTakeover(victims, killed, func(l httpapi.Link) bool { return l.State == httpapi.LinkRunning })
+	sites.awaitTakeover(victims, killed, func(l apitypes.Link) bool { return l.State == apitypes.LinkRunning })
 
 	// The links' brokers die at the start of a cut.
 	victims, killed = sites.killWithUnacked(proxy.Silent)
 	before := [2]uint32{sites[0].confirmed.Load(), sites[1].confirmed.Load()}
-	sites.awaitTakeover(victims, killed, func(httpapi.Link) bool { return true })
+	sites.awaitTakeover(victims, killed, func(apitypes.Link) bool { return true })
 	sites[0].wait(cutTime - time.Since(killed))
 	for i, s := range sites {
-		if l, n := s.link(), s.confirmed.Load()-before[i]; l.State == httpapi.LinkRunning || n == 0 {
+		if l, n := s.link(), s.confirmed.Load()-before[i]; l.State == apitypes.LinkRunning || n == 0 {
 			t.Errorf("during the cut, %s confirmed %d messages and its link was %s; want confirms and no running link", s.name, n, l.State)
 		}
 	}
 	sites.reconnect()
 
 	for _, s := range sites { // The publishers continue while the links work off the backlog.
-		s.awaitLink("passes messages again", func(l httpapi.Link) bool { return l.Passed > 0 })
+		s.awaitLink("passes messages again", func(l apitypes.Link) bool { return l.Passed > 0 })
 	}
 	for _, stop := range stops {
 		stop()
@@ -84,14 +84,14 @@ func TestTwoSitesHaveEveryMessageOnce(t *testing.T) {
 // puts the wires that carry deliveries into the given mode, and kills both links' brokers. The next
 // broker of each link gets the unacked messages again.
 func (p sitePair) killWithUnacked(deliveries proxy.Mode) (victims [2]*Broker, killed time.Time) {
-	var links [2]httpapi.Link
+	var links [2]apitypes.Link
 	for i, s := range p {
-		s.awaitLink("passes messages", func(l httpapi.Link) bool { return l.Passed > unackedMessages })
+		s.awaitLink("passes messages", func(l apitypes.Link) bool { return l.Passed > unackedMessages })
 		s.setWires(proxy.Silent, proxy.Passes)
-		links[i] = s.awaitLink("has a status", func(httpapi.Link) bool { return true })
+		links[i] = s.awaitLink("has a status", func(apitypes.Link) bool { return true })
 	}
 	for i, s := range p {
-		s.awaitLink("has unacked messages", func(l httpapi.Link) bool { return l.Passed >= links[i].Passed+unackedMessages })
+		s.awaitLink("has unacked messages", func(l apitypes.Link) bool { return l.Passed >= links[i].Passed+unackedMessages })
 	}
 	killed = time.Now()
 	for i, s := range p {
@@ -111,9 +111,9 @@ func (p sitePair) reconnect() {
 
 // awaitTakeover waits until each link is on another broker and meets a condition. It then restarts
 // the victims.
-func (p sitePair) awaitTakeover(victims [2]*Broker, killed time.Time, is func(httpapi.Link) bool) {
+func (p sitePair) awaitTakeover(victims [2]*Broker, killed time.Time, is func(apitypes.Link) bool) {
 	for i, s := range p {
-		l := s.awaitLink("is on another broker", func(l httpapi.Link) bool { return l.Node != victims[i].Name && is(l) })
+		l := s.awaitLink("is on another broker", func(l apitypes.Link) bool { return l.Node != victims[i].Name && is(l) })
 		took := time.Since(killed).Round(100 * time.Millisecond)
 		s.t.Logf("%s: %v after %s was killed, the link is %s on %s", s.name, took, victims[i].Name, l.State, l.Node)
 		if took > takeoverTime {
@@ -135,11 +135,11 @@ func (p sitePair) awaitQuiet() {
 		})
 	}
 	for i, s := range p {
-		passed[i] = s.awaitLink("runs", func(l httpapi.Link) bool { return l.State == httpapi.LinkRunning }).Passed
+		passed[i] = s.awaitLink("runs", func(l apitypes.Link) bool { return l.State == apitypes.LinkRunning }).Passed
 	}
 	p[0].wait(quietTime)
 	for i, s := range p {
-		if l := s.awaitLink("has a status", func(httpapi.Link) bool { return true }); l.Passed != passed[i] {
+		if l := s.awaitLink("has a status", func(apitypes.Link) bool { return true }); l.Passed != passed[i] {
 			s.t.Errorf(systemtest.BrokenPromise+"the link of %s went from %d to %d messages without a publisher", s.name, passed[i], l.Passed)
 		}
 	}

@@ -14,9 +14,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 var released = flag.String("released", "", "commit of the release to upgrade from")
@@ -86,15 +86,15 @@ func (r *run) awaitShovels(b *Broker, owned bool, names ...string) {
 	r.t.Helper()
 	for i, name := range names {
 		is := func(state, reason string) bool {
-			var links []httpapi.Link
+			var links []apitypes.Link
 			err := b.get(r.ctx, "/api/links", &links)
 			return err == nil && len(links) == len(names) && links[i].State == state && strings.Contains(links[i].Reason, reason)
 		}
 		if !owned {
-			r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(httpapi.LinkStopped, "no owner") })
+			r.until("shovel "+name+" is stopped and has no owner", func() bool { return is(apitypes.LinkStopped, "no owner") })
 			r.must(b.post(r.ctx, "/api/links/%2F/shovel/"+name+"/restart", nil))
 		}
-		r.until("shovel "+name+" runs", func() bool { return is(httpapi.LinkRunning, "") })
+		r.until("shovel "+name+" runs", func() bool { return is(apitypes.LinkRunning, "") })
 	}
 }
 
@@ -167,14 +167,14 @@ func (r *run) lead(b *Broker) {
 func (r *run) formatLevel(b *Broker) uint64 { return r.describe(b).FormatLevel }
 
 // describe returns the cluster as a broker sees it.
-func (r *run) describe(b *Broker) httpapi.Cluster {
+func (r *run) describe(b *Broker) apitypes.Cluster {
 	r.t.Helper()
 	cluster, err := b.view(r.ctx)
 	r.must(err)
 	return cluster
 }
 
-func (b *Broker) view(ctx context.Context) (cluster httpapi.Cluster, err error) {
+func (b *Broker) view(ctx context.Context) (cluster apitypes.Cluster, err error) {
 	err = b.get(ctx, "/api/cluster", &cluster)
 	return cluster, err
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )

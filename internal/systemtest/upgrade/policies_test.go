@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // Release 0.3.0 (commit 1c9a803e) wrote the archive, as a standalone broker. It has the policies
@@ -19,16 +19,16 @@ func TestAnUpgradeDropsNoMessageUnderAStoredPolicy(t *testing.T) {
 	m := &manifest{Brokers: []string{"b1"}}
 	c, stop := serve(t, dir, m, time.Now())
 	wait.For(t, "the format level to rise", func() bool {
-		var status httpapi.Cluster
+		var status apitypes.Cluster
 		call(t, "GET", c.http[0], "/api/cluster", nil, &status)
 		return status.FormatLevel == topology.FormatLevel
 	})
 	put := func(name string, priority int, definition map[string]any) {
-		policy := httpapi.Policy{Pattern: "^" + name, ApplyTo: "queues", Priority: int64(priority), Definition: definition}
+		policy := apitypes.Policy{Pattern: "^" + name, ApplyTo: "queues", Priority: int64(priority), Definition: definition}
 		call(t, "PUT", c.http[0], "/api/policies/%2f/"+name, policy, nil)
 	}
 	ready := func(name string) uint64 {
-		var q httpapi.Queue
+		var q apitypes.Queue
 		call(t, "GET", c.http[0], "/api/queues/%2f/"+name, nil, &q)
 		return q.Ready
 	}

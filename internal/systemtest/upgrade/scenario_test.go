@@ -13,7 +13,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/launch"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 const (

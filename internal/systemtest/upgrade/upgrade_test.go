@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
-	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 

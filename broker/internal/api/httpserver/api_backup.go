@@ -1,0 +1,170 @@
+package httpserver
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// streamTimeout is the timeout for each read or write on a stream.
+	streamTimeout = time.Minute
+	// drainTime is how long the server keeps reading an uploaded backup after refusing to restore it,
+	// so that the client gets the response before the connection breaks.
+	drainTime = 5 * time.Second
+)
+
+func (s *Server) backupRoutes() []route {
+	return []route{
+		{"backup", administrating, map[string]handler{http.MethodGet: s.backup}},
+		{"restore", administrating, map[string]handler{http.MethodPost: s.restore}},
+	}
+}
+
+// selectionOf parses the vhost and queue that the request selects. On failure it writes the error
+// response.
+func selectionOf(w http.ResponseWriter, r *http.Request) (selected topology.Selection, ok bool) {
+	query := r.URL.Query()
+	selected = topology.Selection{Vhost: query.Get("vhost"), Queue: query.Get("queue")}
+	if selected.Queue != "" && selected.Vhost == "" {
+		badRequest(w, "queue: a vhost is required too")
+		return selected, false
+	}
+	return selected, true
+}
+
+func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
+	selected, ok := selectionOf(w, r)
+	if !ok || r.Method == http.MethodHead {
+		return
+	}
+	out := s.streams.newStream(w, r)
+	defer out.close()
+	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
+	started := time.Now()
+	err := s.config.Source.Backup(r.Context(), selected, out)
+	switch {
+	case err != nil && out.written == 0:
+		writeFailure(w, err)
+	case err != nil:
+		s.config.Logger.Warn("a backup was not finished", "by", viewerOf(r).name, "bytes", out.written, "error", err)
+		_ = out.control.Flush()
+		panic(http.ErrAbortHandler) // The client must see that the backup is incomplete.
+	default:
+		s.config.Logger.Info("a backup was made", "by", viewerOf(r).name, "vhost", selected.Vhost, "queue", selected.Queue,
+			"bytes", out.written, "took", time.Since(started).Round(time.Millisecond))
+	}
+}
+
+func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
+	selected, ok := selectionOf(w, r)
+	if !ok {
+		return
+	}
+	both := s.streams.newStream(w, r)
+	defer both.close()
+	_ = both.control.EnableFullDuplex() // This call can fail only with the response writers that tests use.
+	started, by := time.Now(), viewerOf(r).name
+	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
+	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
+	if err == nil {
+		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
+		writeJSON(w, restored)
+		return
+	}
+	s.config.Logger.Warn("a backup was not restored", "by", by, "error", err)
+	writeFailure(w, err)
+	_ = both.control.Flush()
+	if both.extend(both.control.SetReadDeadline, time.Now().Add(drainTime)) == nil {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}
+}
+
+// streams tracks the backups and restores in progress.
+type streams struct {
+	mu      sync.Mutex
+	open    map[*stream]struct{}
+	stopped bool
+}
+
+var errServerStops = errors.New("the broker stops")
+
+// stop aborts all streams, including those blocked on an idle client.
+func (s *streams) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopped = true
+	for one := range s.open {
+		_ = one.control.SetWriteDeadline(time.Now())
+		_ = one.control.SetReadDeadline(time.Now())
+	}
+}
+
+// stream is a request or response body that has no time limit as long as it makes progress.
+type stream struct {
+	of      *streams
+	w       http.ResponseWriter
+	body    io.Reader
+	control *http.ResponseController
+	written int64
+}
+
+// newStream registers a stream. The caller must close it.
+func (s *streams) newStream(w http.ResponseWriter, r *http.Request) *stream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := &stream{of: s, w: w, body: r.Body, control: http.NewResponseController(w)}
+	if s.open == nil {
+		s.open = make(map[*stream]struct{})
+	}
+	s.open[one] = struct{}{}
+	return one
+}
+
+func (s *stream) close() {
+	s.of.mu.Lock()
+	defer s.of.mu.Unlock()
+	delete(s.of.open, s)
+}
+
+// extend sets a deadline unless the server is stopping. The argument "set" is one of the deadline
+// setters of s.control. Its error is ignored, because a setter fails only with the response writers
+// that tests use.
+func (s *stream) extend(set func(time.Time) error, until time.Time) error {
+	s.of.mu.Lock()
+	defer s.of.mu.Unlock()
+	if s.of.stopped {
+		return errServerStops
+	}
+	_ = set(until)
+	return nil
+}
+
+func (s *stream) Write(b []byte) (int, error) {
+	if s.written == 0 {
+		s.w.Header().Set("Content-Type", "application/octet-stream")
+		s.w.Header().Set("Cache-Control", "no-store")
+	}
+	if err := s.extend(s.control.SetWriteDeadline, time.Now().Add(streamTimeout)); err != nil {
+		return 0, err
+	}
+	n, err := s.w.Write(b)
+	s.written += int64(n)
+	return n, err
+}
+
+func (s *stream) Read(b []byte) (int, error) {
+	if err := s.extend(s.control.SetReadDeadline, time.Now().Add(streamTimeout)); err != nil {
+		return 0, err
+	}
+	n, err := s.body.Read(b)
+	if err != nil {
+		_ = s.extend(s.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
+	}
+	return n, err
+}

@@ -1,0 +1,165 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	defaultBrowsed, maxBrowsed = 50, 1000
+	// defaultPayload is the number of body bytes shown by default.
+	defaultPayload, maxPayload = 50_000, 2 << 20
+	// browseTime is the timeout for browsing. A request times out if the queue has no leader, for example.
+	browseTime = 5 * time.Second
+)
+
+// browse lists messages of a queue without consuming them.
+func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
+	after, err := messageID(r.URL.Query().Get("after"))
+	s.serveBrowse(w, r, args, backlog.Selection{After: after}, err)
+}
+
+// browseDelayed lists the messages that wait for their time or for a retry.
+func (s *Server) browseDelayed(w http.ResponseWriter, r *http.Request, args []string) {
+	tag, after, err := backlog.CutTag(r.URL.Query().Get("after"))
+	if s.checkDelayLevel(w) {
+		s.serveBrowse(w, r, args, backlog.Selection{After: after, Delayed: true, Tag: tag}, err)
+	}
+}
+
+// checkDelayLevel refuses a request while the queue's leader may lack its route, and would answer 404.
+func (s *Server) checkDelayLevel(w http.ResponseWriter) bool {
+	if level := s.config.Source.Cluster().FormatLevel; level > 0 && level < topology.DelayControlLevel { // A starting broker reports 0.
+		writeFailure(w, backlog.ErrDelayLevel)
+		return false
+	}
+	return true
+}
+
+// endDelays returns the handler that cancels delayed messages, or the one that releases them.
+func (s *Server) endDelays(cancel bool) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		var body apitypes.DelayedRequest
+		if !decode(w, r, &body) {
+			return
+		}
+		if !body.SelectsOneWay() || len(body.IDs) > maxBrowsed {
+			badRequest(w, fmt.Sprintf("want exactly one of ids (up to %d), match and all", maxBrowsed))
+			return
+		}
+		if !s.checkVhost(w, r, args[0]) || !s.checkDelayLevel(w) || s.forwardedToLeader(w, r, args, marshal(body)) {
+			return
+		}
+		user := viewerOf(r).name
+		done, err := s.config.Source.EndDelays(r.Context(), user, apitypes.QueueName{Vhost: args[0], Name: args[1]}, cancel, &body)
+		if done.Messages > 0 {
+			s.config.Logger.Info("delays ended over http", "queue", args[1], "vhost", args[0], "cancelled", cancel,
+				"messages", done.Messages, "by", user)
+		}
+		writeResult(w, err, done)
+	}
+}
+
+// serveBrowse answers with the selected messages. afterErr is the error from parsing the parameter "after".
+func (s *Server) serveBrowse(w http.ResponseWriter, r *http.Request, args []string, selected backlog.Selection, afterErr error) {
+	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
+	defer cancel()
+	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r.WithContext(ctx), args, nil) {
+		return
+	}
+	query := r.URL.Query()
+	count, countErr := positive(query.Get("count"), defaultBrowsed)
+	payload, payloadErr := strconv.Atoi(query.Get("truncate"))
+	if query.Get("truncate") == "" {
+		payload, payloadErr = defaultPayload, nil
+	}
+	if afterErr != nil || countErr != nil || count > maxBrowsed || payloadErr != nil || payload < 0 {
+		badRequest(w, fmt.Sprintf("after: want a message id; count: want 1 to %d; truncate: want a number of bytes", maxBrowsed))
+		return
+	}
+	queue := apitypes.QueueName{Vhost: args[0], Name: args[1]}
+	selected.Match = query.Get("match")
+	found, part, err := s.config.Source.Browse(ctx, viewerOf(r).name, queue, selected, count, min(payload, maxPayload))
+	shown := make([]apitypes.BrowsedMessage, len(found))
+	for i := 0; i < len(found) && err == nil; i++ {
+		shown[i], err = browsedView(&found[i], part.Tag)
+	}
+	writeResult(w, err, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next)})
+}
+
+// messageID parses a message id. It returns 0 for "".
+func messageID(text string) (entry.MessageID, error) {
+	id, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 64)
+	return entry.MessageID(id), err
+}
+
+// idText formats a message id. It returns nil for 0.
+func idText(tag string, id entry.MessageID) *string {
+	if id == 0 {
+		return nil
+	}
+	return apitypes.OrNull(backlog.IDText(tag, id))
+}
+
+func browsedView(m *backlog.Message, tag string) (apitypes.BrowsedMessage, error) {
+	var p amqp.Properties
+	if err := p.Parse(m.Properties); err != nil {
+		return apitypes.BrowsedMessage{}, fmt.Errorf("message %d: %w", m.ID, err)
+	}
+	v := apitypes.BrowsedMessage{
+		ID: backlog.IDText(tag, m.ID), State: "ready", Redelivered: m.Redelivered, Deliveries: m.Deliveries,
+		Exchange: printable(string(m.Exchange)), RoutingKey: printable(string(m.RoutingKey)), Size: m.Size, Properties: propertiesView(&p),
+	}
+	if m.Unacked {
+		v.State = "unacknowledged"
+	} else if m.Due > 0 {
+		v.State, v.Due = "delayed", m.Due/int64(time.Millisecond)
+	}
+	if m.EnqueuedAt > 0 {
+		age := max(time.Since(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()
+		v.Age = &age
+	}
+	v.Payload, v.Encoding = payloadView(m.Body, m.Size)
+	return v, nil
+}
+
+// payloadView encodes a body as text if it is UTF-8, else as base64. The body may be truncated; size
+// is its full length.
+func payloadView(body []byte, size int) (payload, encoding string) {
+	text := body
+	if len(body) < size { // The truncation may have split a character.
+		for i := max(len(body)-utf8.UTFMax+1, 0); i < len(text); i++ {
+			if !utf8.FullRune(body[i:]) {
+				text = body[:i]
+			}
+		}
+	}
+	if utf8.Valid(text) {
+		return string(text), "string"
+	}
+	return base64.StdEncoding.EncodeToString(body), "base64"
+}
+
+func propertiesView(m *amqp.Properties) properties {
+	p := properties{
+		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Headers: jsonTable(m.Headers), DeliveryMode: m.DeliveryMode,
+		Priority: m.Priority, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo, Expiration: m.Expiration, MessageID: m.MessageID,
+		Type: m.Type, UserID: m.UserID, AppID: m.AppID,
+	}
+	if !m.Timestamp.IsZero() {
+		p.Timestamp = m.Timestamp.Unix()
+	}
+	return p
+}

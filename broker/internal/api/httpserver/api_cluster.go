@@ -1,0 +1,180 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
+const transferTime = 5 * time.Second
+
+// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
+// brokers for the progress of the mirrors. Each broker reports on the groups that it leads.
+func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
+	asked := make(chan apitypes.Cluster, 1)
+	go func() { asked <- s.config.Source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
+	groups := s.groups()
+	for i := range groups {
+		groups[i].Mirrors = notNil(groups[i].Mirrors)
+		slices.SortFunc(groups[i].Mirrors, func(a, b apitypes.Mirror) int { return cmp.Compare(a.Name, b.Name) })
+	}
+	if isSet(r, "mirrors") {
+		addMirrors(groups, s.askOthers(w, r, "cluster"))
+	}
+	cluster := <-asked
+	slices.SortFunc(cluster.Brokers, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
+	cluster.Groups, cluster.Promotions = notNil(groups), notNil(cluster.Promotions)
+	writeJSON(w, cluster)
+}
+
+// addMirrors fills in the mirrors of groups that other brokers lead, from those brokers' replies.
+func addMirrors(groups []apitypes.ClusterGroup, others []reply) {
+	for _, a := range others {
+		var there apitypes.Cluster
+		if a.status != http.StatusOK || json.Unmarshal(a.body, &there) != nil {
+			continue
+		}
+		for _, theirs := range there.Groups {
+			i := slices.IndexFunc(groups, func(g apitypes.ClusterGroup) bool { return g.ID == theirs.ID })
+			if i >= 0 && len(groups[i].Mirrors) == 0 && theirs.Leader == a.broker {
+				groups[i].Mirrors = theirs.Mirrors
+			}
+		}
+	}
+}
+
+// transferRequest is the body of POST /api/cluster/transfer.
+type transferRequest struct {
+	Group *uint32 `json:"group"`
+	To    string  `json:"to"`
+}
+
+// transfer hands a group's leadership to another broker, and responds once that broker leads.
+func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
+	var request transferRequest
+	if !decode(w, r, &request) {
+		return
+	}
+	if request.Group == nil || request.To == "" {
+		badRequest(w, `want {"group": NUMBER, "to": "BROKER"}`)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
+	defer cancel()
+	writeResult(w, s.config.Source.Transfer(ctx, *request.Group, request.To), apitypes.Transferred{Group: *request.Group, Leader: request.To})
+}
+
+const (
+	// replaceTime is how long a replacement broker may take to become a member.
+	replaceTime = 20 * time.Second
+	// decisionTime is the timeout for committing a change of the cluster.
+	decisionTime = 5 * time.Second
+)
+
+// onMember returns a handler for requests that name a broker. The handler passes the broker's name
+// to the callback, which runs with the given timeout.
+func (s *Server) onMember(within time.Duration, do func(context.Context, string) error) handler {
+	return func(w http.ResponseWriter, r *http.Request, _ []string) {
+		var request apitypes.Member
+		if !decode(w, r, &request) {
+			return
+		}
+		if request.Broker == "" {
+			badRequest(w, `want {"broker": "NAME"}`)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), within)
+		defer cancel()
+		writeResult(w, do(ctx, request.Broker), request)
+	}
+}
+
+// resize changes the number of copies and of queue groups. It responds once the change is
+// committed.
+func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
+	var request struct {
+		Copies *int `json:"copies"`
+		Groups *int `json:"groups"`
+	}
+	if !decode(w, r, &request) {
+		return
+	}
+	settings := apitypes.ClusterSettings{}
+	for _, n := range []struct{ given, to *int }{{request.Copies, &settings.Copies}, {request.Groups, &settings.Groups}} {
+		if n.given != nil {
+			*n.to = *n.given
+		}
+		if n.given != nil && *n.given < 1 || request.Copies == nil && request.Groups == nil {
+			badRequest(w, `want {"copies": NUMBER, "groups": NUMBER}, or one of them; each number must be at least 1`)
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+	defer cancel()
+	writeResult(w, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
+}
+
+// place chooses the brokers of a queue group. It responds once the change is committed.
+func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
+	var request struct {
+		Group   *uint32  `json:"group"`
+		Brokers []string `json:"brokers"`
+	}
+	if !decode(w, r, &request) {
+		return
+	}
+	if request.Group == nil || request.Brokers == nil {
+		badRequest(w, `want {"group": NUMBER, "brokers": ["BROKER", …]}, with the preferred leader first; if the list is empty, the cluster chooses the brokers`)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+	defer cancel()
+	writeResult(w, s.config.Source.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
+}
+
+// relocateQueue relocates a queue to another group. It responds once clients use the new group.
+func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
+	var m apitypes.Relocation
+	if !decode(w, r, &m) {
+		return
+	}
+	if m.Vhost == "" || m.Queue == "" || m.Group == 0 {
+		badRequest(w, `want {"vhost": "VHOST", "queue": "NAME", "group": NUMBER}`)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+	defer cancel()
+	writeResult(w, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+}
+
+// openCluster lets other brokers join this standalone broker. It responds once joining is possible.
+func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
+	var o apitypes.Opening
+	if !decode(w, r, &o) {
+		return
+	}
+	if o.Backbone == "" || o.Secret == "" {
+		badRequest(w, `want {"backbone": "HOST:PORT", "cluster_secret": "SECRET"}, and optionally "copies" and "groups" (both default to 3)`)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
+	defer cancel()
+	err := s.config.Source.OpenCluster(ctx, o)
+	o.Secret = ""
+	writeResult(w, err, o)
+}
+
+// writeResult responds with the error if there is one, and otherwise with the answer as JSON.
+func writeResult(w http.ResponseWriter, err error, answer any) {
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	writeJSON(w, answer)
+}

@@ -1,0 +1,78 @@
+package httpserver
+
+import (
+	"context"
+	"net/http"
+	"runtime/debug"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// Control provides the operations that RabbitMQ offers only through rabbitmqctl.
+type Control interface {
+	// Clients returns which AMQP clients the broker serves.
+	Clients() apitypes.Clients
+	// Adjust changes the settings of the running broker. Stop begins a clean shutdown of the broker, and
+	// returns at once. Both methods return ErrRefused if the broker can't carry out the request.
+	Adjust(context.Context, apitypes.Settings) error
+	Stop() error
+	// PurgeQueue and DeleteQueue check no permissions. They serve the local operator, who has no user
+	// account with which to log in over AMQP. DeleteQueue returns ErrInvalid if ifUnused or ifEmpty is
+	// set and that condition does not hold.
+	PurgeQueue(ctx context.Context, vhost, name string) error
+	DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error
+}
+
+// controlRoutes returns the routes that act on the responding broker alone.
+func (s *Server) controlRoutes() []route {
+	return []route{
+		{"broker/settings", administrating, map[string]handler{http.MethodPut: s.putSettings}},
+		{"broker/clients", monitoring, map[string]handler{http.MethodGet: s.clients}},
+		{"broker/stop", administrating, map[string]handler{http.MethodPost: s.stopBroker}},
+		{"broker/collect-garbage", administrating, map[string]handler{http.MethodPost: collectGarbage}},
+	}
+}
+
+func (s *Server) clients(w http.ResponseWriter, _ *http.Request, _ []string) {
+	writeJSON(w, s.config.Control.Clients())
+}
+
+func (s *Server) putSettings(w http.ResponseWriter, r *http.Request, _ []string) {
+	var to apitypes.Settings
+	if !decode(w, r, &to) {
+		return
+	}
+	if problem := settingsProblem(&to); problem != "" {
+		badRequest(w, problem)
+		return
+	}
+	s.change(w, r, "broker settings changed over http", string(marshal(to)), func(r *http.Request) (bool, error) {
+		return false, s.config.Control.Adjust(r.Context(), to)
+	})
+}
+
+// settingsProblem returns why the settings are invalid, or "".
+func settingsProblem(to *apitypes.Settings) string {
+	if *to == (apitypes.Settings{}) {
+		return "want memory_limit, disk_free_limit, log_level or clients"
+	}
+	for _, size := range []*apitypes.Size{to.MemoryLimit, to.DiskFreeLimit} {
+		if size != nil && (size.Bytes < 0 || size.OfMemory < 0) {
+			return "a limit can't be negative"
+		}
+	}
+	switch to.Clients {
+	case "", apitypes.ClientsServed, apitypes.ClientsSuspended, apitypes.ClientsStopped:
+		return ""
+	}
+	return "clients: want served, suspended or stopped"
+}
+
+func (s *Server) stopBroker(w http.ResponseWriter, r *http.Request, _ []string) {
+	s.change(w, r, "stop requested over http", s.self(), func(*http.Request) (bool, error) { return false, s.config.Control.Stop() })
+}
+
+func collectGarbage(w http.ResponseWriter, _ *http.Request, _ []string) {
+	debug.FreeOSMemory()
+	w.WriteHeader(http.StatusNoContent)
+}

@@ -1,0 +1,221 @@
+package httpserver
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"mime/multipart"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
+)
+
+// importTime is the timeout for an import. It is shorter than the response's write timeout.
+const importTime = 30 * time.Second
+
+// exportFile holds all declared objects, in RabbitMQ's export format.
+type exportFile struct {
+	RabbitVersion   string `json:"rabbit_version"`
+	RabbitMQVersion string `json:"rabbitmq_version"`
+	ProductName     string `json:"product_name"`
+	ProductVersion  string `json:"product_version"`
+
+	Users       []userDefinition      `json:"users,omitempty"`
+	Vhosts      []vhostDefinition     `json:"vhosts,omitempty"`
+	Permissions []apitypes.Permission `json:"permissions,omitempty"`
+	Queues      []queueDefinition     `json:"queues"`
+	Exchanges   []exchangeDefinition  `json:"exchanges"`
+	Bindings    []bindingDefinition   `json:"bindings"`
+
+	Policies []policyDefinition `json:"policies"`
+	// Parameters includes operator policies and vhost limits.
+	Parameters       []apitypes.Parameter       `json:"parameters"`
+	GlobalParameters []apitypes.GlobalParameter `json:"global_parameters,omitzero"`
+	TopicPermissions []apitypes.TopicPermission `json:"topic_permissions,omitzero"`
+}
+
+type policyDefinition struct {
+	Vhost string `json:"vhost,omitempty"`
+	Name  string `json:"name"`
+	policyRequest
+}
+
+type userDefinition struct {
+	Name string `json:"name"`
+	userRequest
+}
+
+type vhostDefinition struct {
+	Name string `json:"name"`
+	vhostRequest
+	// Metadata repeats the fields of vhostRequest, because some RabbitMQ releases use only Metadata.
+	Metadata *vhostRequest `json:"metadata,omitempty"`
+}
+
+type queueDefinition struct {
+	Name       string    `json:"name"`
+	Vhost      string    `json:"vhost,omitempty"`
+	Durable    *bool     `json:"durable"`
+	AutoDelete bool      `json:"auto_delete"`
+	Arguments  arguments `json:"arguments"`
+}
+
+type exchangeDefinition struct {
+	Name       string    `json:"name"`
+	Vhost      string    `json:"vhost,omitempty"`
+	Type       string    `json:"type"`
+	Durable    *bool     `json:"durable"`
+	AutoDelete bool      `json:"auto_delete"`
+	Internal   bool      `json:"internal"`
+	Arguments  arguments `json:"arguments"`
+}
+
+type bindingDefinition struct {
+	Source          string    `json:"source"`
+	Vhost           string    `json:"vhost,omitempty"`
+	Destination     string    `json:"destination"`
+	DestinationType string    `json:"destination_type"`
+	RoutingKey      string    `json:"routing_key"`
+	Arguments       arguments `json:"arguments"`
+}
+
+// export writes the definitions of the cluster, or of one vhost. The export of one vhost omits the
+// vhost's name.
+func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
+	d := exportFile{
+		RabbitVersion: apitypes.FollowedRabbitMQ, RabbitMQVersion: apitypes.FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,
+		Queues: []queueDefinition{}, Exchanges: []exchangeDefinition{}, Bindings: []bindingDefinition{},
+		Policies: []policyDefinition{}, Parameters: []apitypes.Parameter{},
+	}
+	in := func(vhost string) bool { return true }
+	named := func(vhost string) string { return vhost }
+	if len(args) > 0 {
+		if !s.checkVhost(w, r, args[0]) {
+			return
+		}
+		in, named = func(vhost string) bool { return vhost == args[0] }, func(string) string { return "" }
+	} else {
+		s.exportAccess(&d)
+	}
+	queues := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) && !q.Exclusive })
+	slices.SortFunc(queues, compareQueues)
+	kept := make(map[apitypes.QueueName]bool)
+	for _, q := range queues {
+		kept[q.Key()] = true
+		table := jsonTable(q.Arguments)
+		table["x-queue-type"] = q.Type // The vhost's default queue type may have changed since the queue was declared.
+		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
+	}
+	for _, x := range s.sortedExchanges(func(x *apitypes.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
+		d.Exchanges = append(d.Exchanges, exchangeDefinition{
+			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
+		})
+	}
+	for _, p := range s.config.Source.Policies() {
+		if in(p.Vhost) && !p.Operator {
+			d.Policies = append(d.Policies, policyDefinition{named(p.Vhost), p.Name, newPolicyRequest(&p)})
+		}
+	}
+	for _, p := range s.allParameters() {
+		if in(p.Vhost) {
+			p.Vhost = named(p.Vhost)
+			d.Parameters = append(d.Parameters, newParameterView(&p))
+		}
+	}
+	bindings := s.config.Source.Bindings()
+	slices.SortFunc(bindings, compareExported)
+	for _, b := range bindings {
+		if in(b.Vhost) && b.Source != "" && (b.ToExchange() || kept[apitypes.QueueName{Vhost: b.Vhost, Name: b.Destination}]) {
+			v := newBindingView(&b)
+			d.Bindings = append(d.Bindings, bindingDefinition{v.Source, named(v.Vhost), v.Destination, v.DestinationType, v.RoutingKey, v.Arguments})
+		}
+	}
+	writeJSON(w, d)
+}
+
+// compareExported orders the bindings in an export: an exchange's bindings to queues come before
+// its bindings to exchanges.
+func compareExported(a, b apitypes.Binding) int {
+	if a.ToExchange() != b.ToExchange() {
+		a.Destination, a.RoutingKey = b.Destination, b.RoutingKey
+	}
+	return compareBindings(a, b)
+}
+
+func predeclared(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
+
+func (s *Server) exportAccess(d *exportFile) {
+	for _, v := range views(s.config.Source.Users(), s.userViewer()) {
+		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: marshal(v.Limits)}})
+	}
+	for _, v := range s.config.Source.Vhosts() {
+		kind := v.QueueType(s.config.DefaultQueueType)
+		says := vhostRequest{Description: v.Description, Tags: tagList{true, notNil(v.Tags)}, QueueType: &kind, Tracing: false}
+		d.Vhosts = append(d.Vhosts, vhostDefinition{v.Name, says, &says})
+	}
+	d.Permissions = views(s.config.Source.Permissions(), newPermissionView)
+	d.TopicPermissions = views(s.config.Source.TopicPermissions(), newTopicPermissionView)
+	d.GlobalParameters = views(s.keptGlobalParameters(), newGlobalParameterView)
+}
+
+// importDefinitions imports definitions atomically.
+func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
+	in := definedIn{}
+	if len(args) > 0 {
+		if !s.checkVhost(w, r, args[0]) {
+			return
+		}
+		in = definedIn{args[0], true}
+	}
+	text, err := definitionsIn(w, r)
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
+	skips := skipNothing
+	if isSet(r, "skip-unsupported") {
+		skips = skipUnsupported
+	}
+	d, err := readDefinitions(text, in, skips)
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
+	if skips == skipUnsupported {
+		d.RemoveUnsupported()
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), importTime)
+	defer cancel()
+	done, err := s.config.Source.Import(ctx, d, viewerOf(r).name)
+	if err != nil {
+		s.answerFailure(ctx, w, err)
+		return
+	}
+	s.config.Logger.Info("definitions imported over http", "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed), "by", viewerOf(r).name)
+	if isSet(r, "report") || skips == skipUnsupported { // Nothing is left out silently.
+		writeJSON(w, done)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// definitionsIn reads the definitions from the request's body, or from the file in a multipart
+// form.
+func definitionsIn(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+	r.Body = http.MaxBytesReader(w, r.Body, MaxDefinitions)
+	if !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/form-data") {
+		return io.ReadAll(savedtext.NewReader(r.Body))
+	}
+	parts, err := r.MultipartReader()
+	for err == nil {
+		var part *multipart.Part
+		if part, err = parts.NextPart(); err == nil && part.FormName() == "file" {
+			return io.ReadAll(savedtext.NewReader(part))
+		}
+	}
+	return nil, fmt.Errorf("the form has no file: %w", err)
+}

@@ -1,0 +1,171 @@
+package httpserver
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// defaultExchange stands for the default exchange in URL paths, because the real name is empty.
+const defaultExchange = "amq.default"
+
+func exchangeName(e *apitypes.Exchange) string { return e.Name }
+
+func (s *Server) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitypes.Exchange {
+	list := filter(s.config.Source.Exchanges(), wanted)
+	slices.SortFunc(list, func(a, b apitypes.Exchange) int { return a.Key().Compare(b.Key()) })
+	return list
+}
+
+func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
+	mayAccess := viewerOf(r).cachedMayAccess()
+	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return mayAccess(e.Vhost) })
+	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
+}
+
+// exchangeViewer returns a function that builds an exchange's view, including the counters of all
+// brokers. The HTTP request may be for one exchange or for a list.
+func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*apitypes.Exchange) apitypes.Exchange {
+	if ownOnly(r) {
+		return s.exchangeView
+	}
+	s.rates.asked.Store(askedRounds) // Start sampling the rates. Sampling also drops the stored totals of deleted exchanges.
+	others := make(map[apitypes.QueueName]*apitypes.ExchangeStats)
+	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
+	replies := s.askOthers(w, r, path)
+	silent := silentOf(replies) != nil
+	for _, a := range replies {
+		if a.status != http.StatusOK {
+			continue
+		}
+		var list []apitypes.Exchange
+		if bytes.HasPrefix(a.body, []byte("{")) {
+			a.body = slices.Concat([]byte("["), a.body, []byte("]"))
+		}
+		if json.Unmarshal(a.body, &list) != nil {
+			continue
+		}
+		for i := range list {
+			name := list[i].Key()
+			s.rates.peers.take(name, a.broker, asked, list[i].MessageStats.Totals())
+			if others[name] == nil {
+				others[name] = &apitypes.ExchangeStats{}
+			}
+			others[name].Add(&list[i].MessageStats)
+		}
+	}
+	return func(e *apitypes.Exchange) apitypes.Exchange {
+		v, name := s.exchangeView(e), e.Key()
+		if more := others[name]; more != nil {
+			v.MessageStats.Add(more)
+		}
+		s.rates.peers.addTo(name, v.MessageStats.Totals())
+		if silent {
+			v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = apitypes.UnknownRate(), apitypes.UnknownRate()
+		}
+		return v
+	}
+}
+
+func (s *Server) exchangesOf(w http.ResponseWriter, r *http.Request, args []string) {
+	if !s.checkVhost(w, r, args[0]) {
+		return
+	}
+	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return e.Vhost == args[0] })
+	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
+}
+
+// exchangeIn converts a path segment to an exchange name.
+func exchangeIn(name string) string {
+	if name == defaultExchange {
+		return ""
+	}
+	return name
+}
+
+// findExchange looks up an exchange by the vhost and name in a path.
+func (s *Server) findExchange(vhost, name string) (apitypes.Exchange, bool) {
+	name = exchangeIn(name)
+	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return e.Vhost == vhost && e.Name == name })
+	if len(list) == 0 {
+		return apitypes.Exchange{}, false
+	}
+	return list[0], true
+}
+
+func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string) {
+	if e, ok := s.shownExchange(w, r, args); ok {
+		writeObject(w, r, s.exchangeViewer(w, r)(&e))
+	}
+}
+
+// shownExchange is like findExchange, but writes an error response if the exchange is missing or
+// the requesting user may not see it.
+func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (apitypes.Exchange, bool) {
+	if !s.checkVhost(w, r, args[0]) {
+		return apitypes.Exchange{}, false
+	}
+	e, ok := s.findExchange(args[0], args[1])
+	if !ok {
+		notFound(w)
+	}
+	return e, ok
+}
+
+// exchangeBindings lists the bindings from or to an exchange. The path's last segment selects the
+// direction.
+func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args []string) {
+	e, ok := s.shownExchange(w, r, args)
+	if !ok {
+		return
+	}
+	if strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/source") {
+		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return b.Vhost == e.Vhost && b.Source == e.Name }))
+	} else {
+		writeBindings(w, r, s.config.Source.BindingsTo(e.Vhost, e.Name, true))
+	}
+}
+
+func (s *Server) bindings(w http.ResponseWriter, r *http.Request, _ []string) {
+	mayAccess := viewerOf(r).cachedMayAccess()
+	writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return mayAccess(b.Vhost) }))
+}
+
+func (s *Server) bindingsOf(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.checkVhost(w, r, args[0]) {
+		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return b.Vhost == args[0] }))
+	}
+}
+
+func (s *Server) bindingsWhere(wanted func(*apitypes.Binding) bool) []apitypes.Binding {
+	return filter(s.config.Source.Bindings(), wanted)
+}
+
+func writeBindings(w http.ResponseWriter, r *http.Request, list []apitypes.Binding) {
+	writeUnsorted(w, r, list, compareBindings, func(b *apitypes.Binding) string { return b.Destination }, newBindingView)
+}
+
+// compareBindings orders bindings in lists. It does not use cmp.Or, which would compare all fields
+// even after the first difference.
+func compareBindings(a, b apitypes.Binding) int {
+	switch {
+	case a.Vhost != b.Vhost:
+		return strings.Compare(a.Vhost, b.Vhost)
+	case a.Source != b.Source:
+		return strings.Compare(a.Source, b.Source)
+	case a.Destination != b.Destination:
+		return strings.Compare(a.Destination, b.Destination)
+	case a.RoutingKey != b.RoutingKey:
+		return strings.Compare(a.RoutingKey, b.RoutingKey)
+	case a.ToExchange() == b.ToExchange():
+		return strings.Compare(a.EncodedArguments, b.EncodedArguments)
+	case a.ToExchange():
+		return 1
+	}
+	return -1
+}

@@ -1,0 +1,243 @@
+package httpserver
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// healthRoutes returns the routes of RabbitMQ's health checks. Load balancers, monitoring systems
+// and scripts for rolling restarts use them. MirrorMQ's own checks are /healthz and /readyz.
+func (s *Server) healthRoutes() []route {
+	var routes []route
+	add := func(path string, check func(args []string) object) {
+		routes = append(routes, route{path, managing, map[string]handler{http.MethodGet: func(w http.ResponseWriter, _ *http.Request, args []string) {
+			writeCheck(w, check(args))
+		}}})
+	}
+	ready := func([]string) object {
+		if err := s.config.Source.Ready(); err != nil {
+			return failed(err.Error())
+		}
+		return nil
+	}
+	for _, name := range []string{"virtual-hosts", "is-in-service", "ready-to-serve-clients", "metadata-store/initialized", "metadata-store/initialized/with-data"} {
+		add("health/checks/"+name, ready)
+	}
+	add("health/checks/alarms", func([]string) object { return s.checkAlarms(s.brokers()) })
+	add("health/checks/local-alarms", s.checkLocalAlarms)
+	add("health/checks/port-listener/*", s.checkPort)
+	add("health/checks/protocol-listener/*", s.checkProtocol)
+	add("health/checks/certificate-expiration/*/*", s.checkCertificates)
+	add("health/checks/below-node-connection-limit", s.checkConnections)
+	add("health/checks/node-is-quorum-critical", s.checkCritical)
+	add("health/checks/node-is-mirror-sync-critical", s.checkCritical)
+	for _, path := range []string{"all-vhosts", "all-vhosts/pattern/*", "vhost/*", "vhost/*/pattern/*"} {
+		add("health/checks/quorum-queues-without-elected-leaders/"+path, s.checkLeaders)
+	}
+	add("health/checks/reached-target-cluster-size", s.checkSize)
+	add("healthchecks/node", s.checkLocalAlarms)
+	add("healthchecks/node/*", s.checkLocalAlarms)
+	return routes
+}
+
+// object is a JSON object.
+type object = map[string]any
+
+// failed builds the result of a failed check. The arguments after the reason are key/value pairs
+// with details. A check that passes returns nil, or an object without the key "reason".
+func failed(reason string, more ...any) object {
+	answer := object{"reason": reason}
+	for pair := range slices.Chunk(more, 2) {
+		answer[pair[0].(string)] = pair[1]
+	}
+	return answer
+}
+
+// wrongParameter builds the result of a check with invalid parameters. Such a result says nothing
+// about the broker's health.
+func wrongParameter(reason string) object { return object{"error": reason} }
+
+func writeCheck(w http.ResponseWriter, answer object) {
+	if reason, wrong := answer["error"].(string); wrong {
+		badRequest(w, reason)
+		return
+	}
+	if answer == nil {
+		answer = object{}
+	}
+	answer["status"] = "ok"
+	if answer["reason"] != nil {
+		answer["status"] = "failed"
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	writeJSON(w, answer)
+}
+
+func (s *Server) checkAlarms(brokers []apitypes.Broker) object {
+	alarms := []object{}
+	for _, b := range brokers {
+		for resource := range strings.SplitSeq(strings.TrimPrefix(b.Alarm, "low on "), " & ") {
+			if resource != "" {
+				alarms = append(alarms, object{"node": b.Name, "resource": resource})
+			}
+		}
+	}
+	if len(alarms) == 0 {
+		return nil
+	}
+	return failed("There are alarms in effect in the cluster", "alarms", alarms)
+}
+
+func (s *Server) checkLocalAlarms([]string) object {
+	name := s.self()
+	return s.checkAlarms(slices.DeleteFunc(s.brokers(), func(b apitypes.Broker) bool { return b.Name != name }))
+}
+
+func (s *Server) checkPort(args []string) object {
+	wanted, err := strconv.Atoi(args[0])
+	ports := []int{}
+	for _, l := range s.config.Source.Node().Listeners {
+		ports = append(ports, l.Port)
+	}
+	if err != nil {
+		return wrongParameter("the port must be a number")
+	}
+	if !slices.Contains(ports, wanted) {
+		return failed("No active listener", "missing", wanted, "ports", ports)
+	}
+	return object{"port": wanted}
+}
+
+// checkProtocol passes if any protocol in a comma-separated list has a listener. It accepts
+// RabbitMQ's aliases.
+func (s *Server) checkProtocol(args []string) object {
+	names := map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
+	protocols := []string{}
+	for _, l := range s.config.Source.Node().Listeners {
+		protocols = append(protocols, l.Protocol)
+	}
+	for wanted := range strings.SplitSeq(args[0], ",") {
+		name := strings.ToLower(wanted)
+		if known, ok := names[name]; ok {
+			name = known
+		}
+		if slices.Contains(protocols, name) {
+			return object{"protocol": name}
+		}
+	}
+	return failed("No active listener", "missing", args[0], "protocols", protocols)
+}
+
+func (s *Server) checkCertificates(args []string) object {
+	number, err := strconv.Atoi(args[0])
+	days := map[string]int{"day": 1, "week": 7, "month": 30, "year": 365}[strings.TrimSuffix(strings.ToLower(args[1]), "s")]
+	if err != nil || number < 0 || days == 0 {
+		return wrongParameter("want a number and a unit: days, weeks, months or years")
+	}
+	ends := s.config.Source.Node().CertificateEnds
+	if ends.IsZero() || ends.After(time.Now().AddDate(0, 0, number*days)) {
+		return nil
+	}
+	return failed("Certificates expiring", "expired", []object{{"expires_on": ends.UTC().Format(time.DateTime)}})
+}
+
+func (s *Server) checkConnections([]string) object {
+	open, limit := s.config.Source.Totals(nil).Connections, s.config.Source.Node().SocketsTotal
+	if limit > 0 && open >= limit {
+		return failed("node connection limit is reached", "connections", open, "limit", limit)
+	}
+	return object{"connections": open, "limit": limit}
+}
+
+// checkCritical fails if any group would lose its majority without this broker.
+func (s *Server) checkCritical([]string) object {
+	name, up := s.self(), map[string]bool{}
+	for _, b := range s.brokers() {
+		up[b.Name] = b.Running
+	}
+	if len(up) < 2 {
+		return nil // The check does not apply to a standalone broker.
+	}
+	groups := []object{}
+	for _, g := range s.groups() {
+		others := 0
+		for _, member := range g.Members {
+			if member != name && up[member] {
+				others++
+			}
+		}
+		if slices.Contains(g.Members, name) && others <= len(g.Members)/2 {
+			groups = append(groups, object{"name": "group " + strconv.FormatUint(uint64(g.ID), 10), "members": g.Members})
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	return failed("There are quorum queues that would lose their quorum if the target node is shut down", "queues", groups)
+}
+
+// checkSize fails while any broker of the cluster is down.
+func (s *Server) checkSize([]string) object {
+	away := []string{}
+	for _, b := range s.brokers() {
+		if !b.Running {
+			away = append(away, b.Name)
+		}
+	}
+	if len(away) == 0 {
+		return nil
+	}
+	return failed("There are brokers that can't be reached", "nodes", away)
+}
+
+// checkLeaders fails if any group has no leader. It ignores the requested vhost and pattern,
+// because any group may hold matching queues.
+func (s *Server) checkLeaders([]string) object {
+	groups := []object{}
+	for _, g := range s.groups() {
+		if g.Leader == "" {
+			groups = append(groups, object{"name": "group " + strconv.FormatUint(uint64(g.ID), 10)})
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	return failed("There are quorum queues without an elected leader", "queues", groups)
+}
+
+// aliveQueue carries the test message of the aliveness check. RabbitMQ uses the same name, and also
+// leaves the queue in place.
+const aliveQueue = "aliveness-test"
+
+func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.asClient(w, r, args[0], func(ctx context.Context, ch *amqp.Channel) error {
+		if _, err := ch.QueueDeclare(aliveQueue, true, false, false, false, nil); err != nil {
+			return err
+		}
+		if err := ch.Confirm(false); err != nil {
+			return err
+		}
+		confirm, err := ch.PublishWithDeferredConfirm("", aliveQueue, false, false, amqp.Publishing{Body: []byte("test")})
+		if err != nil {
+			return err
+		}
+		if confirmed, err := confirm.WaitContext(ctx); err != nil {
+			return err
+		} else if !confirmed {
+			return &amqp.Error{Code: amqp.InternalError, Reason: "the test message was not confirmed"}
+		}
+		_, _, err = ch.Get(aliveQueue, true)
+		return err
+	}) {
+		writeCheck(w, nil)
+	}
+}

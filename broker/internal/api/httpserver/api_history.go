@@ -1,0 +1,94 @@
+package httpserver
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// maxHistoryAge is the largest value of the parameters "age" and "incr", in seconds.
+const maxHistoryAge = 24 * 60 * 60
+
+// history responds with the cluster's backlog and rates, in one vhost or in all that the user may see.
+func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) {
+	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+		return
+	}
+	wanted, err := historyWindow(r)
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
+	viewer, vhosts := viewerOf(r), args
+	all := len(args) == 0 && viewer.has(monitoring) // The overview's totals follow the same rule.
+	if len(args) == 0 && !all {
+		for _, v := range s.config.Source.Vhosts() {
+			if viewer.mayAccess(v.Name) {
+				vhosts = append(vhosts, v.Name)
+			}
+		}
+	}
+	v := s.rates.history(wanted, all, vhosts)
+	// The history is in memory. After a restart, the other brokers know the earlier part.
+	if len(v.Timestamps) == 0 || time.Since(time.UnixMilli(v.Timestamps[0])) < wanted.age-wanted.incr-time.Minute {
+		query := url.Values{"age": {r.URL.Query().Get("age")}, "incr": {r.URL.Query().Get("incr")}} // The merge needs all columns.
+		for _, a := range s.askOthers(w, r, pathOf(r)+"?"+query.Encode()) {
+			var other apitypes.History
+			if a.status == http.StatusOK && json.Unmarshal(a.body, &other) == nil {
+				prependHistory(&v, &other)
+			}
+		}
+	}
+	writeObject(w, r, v)
+}
+
+// historyWindow reads the parameters "age" and "incr". The default is 120 points in ten minutes.
+func historyWindow(r *http.Request) (window, error) {
+	read := func(name string, otherwise int) (time.Duration, error) {
+		text := r.URL.Query().Get(name)
+		if text == "" {
+			return time.Duration(otherwise) * time.Second, nil
+		}
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > maxHistoryAge {
+			return 0, fmt.Errorf("%s must be a number of seconds from 1 to %d, not %q", name, maxHistoryAge, text)
+		}
+		return time.Duration(n) * time.Second, nil
+	}
+	age, err := read("age", 600)
+	if err != nil {
+		return window{}, err
+	}
+	incr, err := read("incr", int(age.Seconds())/120)
+	return window{age, incr}, err
+}
+
+// prependHistory adds those points of another broker's history that are older than all points of h.
+func prependHistory(h, other *apitypes.History) {
+	n := len(other.Timestamps)
+	if len(h.Timestamps) > 0 {
+		n, _ = slices.BinarySearch(other.Timestamps, h.Timestamps[0])
+	}
+	prepend(&h.Timestamps, other.Timestamps, n)
+	prepend(&h.Ready, other.Ready, n)
+	prepend(&h.Unacked, other.Unacked, n)
+	prepend(&h.Delayed, other.Delayed, n)
+	prepend(&h.Publish, other.Publish, n)
+	prepend(&h.Deliver, other.Deliver, n)
+	prepend(&h.Ack, other.Ack, n)
+	prepend(&h.Redeliver, other.Redeliver, n)
+	prepend(&h.Unroutable, other.Unroutable, n)
+}
+
+// prepend inserts the first n of the older values. Missing values are zero.
+func prepend[T any](to *[]T, older []T, n int) {
+	joined := make([]T, n, n+len(*to))
+	copy(joined, older)
+	*to = append(joined, *to...)
+}

@@ -1,0 +1,29 @@
+package httpserver
+
+import (
+	"net/http"
+	"strings"
+)
+
+// lackingRoutes returns routes that serve empty lists for RabbitMQ features that MirrorMQ lacks.
+// Tools request these lists, and would treat a 404 as a failure.
+func (s *Server) lackingRoutes() []route {
+	var routes []route
+	for _, list := range []struct {
+		need  right
+		paths string
+	}{
+		{managing, "extensions"},
+		{monitoring, "feature-flags deprecated-features deprecated-features/used auth/attempts/N auth/attempts/N/source"},
+		{administrating, "users/N/queues"},
+	} {
+		for path := range strings.FieldsSeq(list.paths) {
+			routes = append(routes, route{strings.ReplaceAll(path, "N", "*"), list.need, map[string]handler{
+				http.MethodGet: func(w http.ResponseWriter, r *http.Request, _ []string) {
+					writeList(w, r, nil, func(*string) string { return "" }, func(*string) any { return nil })
+				},
+			}})
+		}
+	}
+	return routes
+}

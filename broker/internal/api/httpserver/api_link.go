@@ -1,0 +1,146 @@
+package httpserver
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// linkRoutes returns MirrorMQ's routes for links of all kinds, and RabbitMQ's routes for shovels and
+// federation links.
+func (s *Server) linkRoutes() []route {
+	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
+	remove := func(h handler) map[string]handler { return map[string]handler{http.MethodDelete: h} }
+	return []route{
+		{"links", managing, get(s.links)},
+		{"links/*", managing, get(s.links)},
+		{"links/*/*/*/restart", managing, map[string]handler{http.MethodPost: s.restartLink}},
+		{"health/checks/links", monitoring, get(s.checkLinks)},
+		{"health/checks/links/*", monitoring, get(s.checkLinks)},
+		{"shovels", monitoring, get(s.shovels)},
+		{"shovels/*", monitoring, get(s.shovels)},
+		{"shovels/vhost/*/*", managing, map[string]handler{
+			http.MethodGet: s.only(monitoring, s.shovel), http.MethodDelete: s.only(policymaking, s.deleteShovel),
+		}},
+		{"shovels/vhost/*/*/restart", policymaking, remove(s.restartShovel)},
+		{"federation-links", managing, get(s.federationLinks(false))},
+		{"federation-links/state/down", managing, get(s.federationLinks(true))},
+		{"federation-links/*", managing, get(s.federationLinks(false))},
+		{"federation-links/*/state/down", managing, get(s.federationLinks(true))},
+		{"federation-links/vhost/*/*/*/restart", policymaking, remove(s.restartFederationLink)},
+	}
+}
+
+// owner returns the owner of the links that the viewer makes.
+func (v *viewer) owner() string { return cmp.Or(v.name, topology.Operator) }
+
+func linkID(l *apitypes.Link) topology.LinkID {
+	return topology.LinkID{Vhost: l.Vhost, Kind: l.Kind, Name: l.Name, Upstream: l.Upstream}
+}
+
+func linkName(l *apitypes.Link) string { return l.Name }
+
+// gatherLinks returns the links of the cluster that the viewer may see, sorted. If args is not empty,
+// its first element selects a vhost. For a bad vhost, gatherLinks writes the error response and
+// returns false.
+func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []string) ([]apitypes.Link, bool) {
+	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+		return nil, false
+	}
+	v := viewerOf(r)
+	mayAccess, seesAll := v.cachedMayAccess(), v.has(monitoring) || v.has(policymaking)
+	visible := func(l *apitypes.Link) bool {
+		return (len(args) == 0 || l.Vhost == args[0]) && mayAccess(l.Vhost) && (seesAll || l.Owner == v.owner() || l.Kind == apitypes.LinkMove)
+	}
+	var list []apitypes.Link
+	if ownOnly(r) {
+		list = filter(s.config.Source.RunningLinks(), visible)
+	} else {
+		list = filter(s.config.Source.PlannedLinks(), visible)
+		s.addStatuses(w, r, list)
+	}
+	slices.SortFunc(list, func(a, b apitypes.Link) int { return a.Compare(&b) })
+	return list, true
+}
+
+// addStatuses replaces each planned link with the status that the link's broker reports. It ignores
+// a report from any other broker, because that broker is about to close the link.
+func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []apitypes.Link) {
+	asked := slices.DeleteFunc(s.config.Source.Others(), func(broker string) bool {
+		return !slices.ContainsFunc(planned, func(l apitypes.Link) bool { return l.Node == broker })
+	})
+	reports := make(map[string]map[topology.LinkID]*apitypes.Link) // by broker
+	add := func(broker string, statuses []apitypes.Link) {
+		reports[broker] = make(map[topology.LinkID]*apitypes.Link)
+		for i := range statuses {
+			reports[broker][linkID(&statuses[i])] = &statuses[i]
+		}
+	}
+	add(s.self(), s.config.Source.RunningLinks())
+	for _, a := range s.ask(w, r, inquiry{path: "links", to: asked}) {
+		var statuses []apitypes.Link
+		if a.status == http.StatusOK && json.Unmarshal(a.body, &statuses) == nil {
+			add(a.broker, statuses)
+		}
+	}
+	for i := range planned {
+		l := &planned[i]
+		report, answered := reports[l.Node]
+		switch status := report[linkID(l)]; {
+		case l.State == apitypes.LinkStopped: // The planned link already has the reason, from the topology.
+		case status != nil:
+			*l = *status
+		case l.Node != "" && !answered:
+			l.State, l.Reason = apitypes.LinkUnknown, "its broker "+l.Node+" does not answer"
+		}
+	}
+}
+
+func (s *Server) links(w http.ResponseWriter, r *http.Request, args []string) {
+	if list, ok := s.gatherLinks(w, r, args); ok {
+		writeList(w, r, list, linkName, func(l *apitypes.Link) *apitypes.Link { return l })
+	}
+}
+
+func (s *Server) restartLink(w http.ResponseWriter, r *http.Request, args []string) {
+	id := topology.LinkID{Vhost: args[0], Kind: args[1], Name: args[2], Upstream: r.URL.Query().Get("upstream")}
+	s.restart(w, r, id.Vhost, func(l *apitypes.Link) bool { return linkID(l) == id })
+}
+
+// restart restarts the first link in the vhost that the predicate accepts. Policymakers and the
+// link's owner may do so.
+func (s *Server) restart(w http.ResponseWriter, r *http.Request, vhost string, matches func(*apitypes.Link) bool) {
+	if !s.checkVhost(w, r, vhost) {
+		return
+	}
+	v := viewerOf(r)
+	found := filter(s.config.Source.PlannedLinks(), func(l *apitypes.Link) bool { return l.Vhost == vhost && matches(l) })
+	switch {
+	case !v.has(policymaking) && (len(found) == 0 || found[0].Owner != v.owner()):
+		refuse(w, refusals[policymaking])
+	case len(found) == 0:
+		notFound(w)
+	default:
+		s.change(w, r, "link restarted over http", found[0].String(), func(r *http.Request) (bool, error) {
+			return false, s.config.Source.RestartLink(r.Context(), linkID(&found[0]), v.owner(), v.has(administrating))
+		})
+	}
+}
+
+// checkLinks is a health check that fails while any link is down. No other check looks at links,
+// so that the failure of a remote site takes no broker out of service.
+func (s *Server) checkLinks(w http.ResponseWriter, r *http.Request, args []string) {
+	list, ok := s.gatherLinks(w, r, args)
+	if !ok {
+		return
+	}
+	var answer object
+	if down := filter(list, (*apitypes.Link).Down); len(down) > 0 {
+		answer = failed("There are links that are down", "links", down)
+	}
+	writeCheck(w, answer)
+}

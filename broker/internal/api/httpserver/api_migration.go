@@ -1,0 +1,155 @@
+package httpserver
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// maxMigrationSource limits the body that starts a migration. It may hold a definitions file, which
+	// the topology then stores.
+	maxMigrationSource = 8 << 20
+	// oldBrokerTime limits a request that reads the old broker. It is below the server's write timeout.
+	oldBrokerTime = 50 * time.Second
+)
+
+// Migrations serves the migration from another broker. migration.Service documents the methods.
+type Migrations interface {
+	LookAtOldBroker(ctx context.Context, user string, source apitypes.MigrationSource) (apitypes.MigrationReport, error)
+	StartMigration(ctx context.Context, user string, source apitypes.MigrationSource) error
+	Migration(ctx context.Context) (apitypes.Migration, error)
+	ChangeMigration(ctx context.Context, user, request string, force bool) error
+	CancelMigration(ctx context.Context, user string) (gone bool, err error)
+}
+
+func (s *Server) migrationRoutes() []route {
+	if s.config.Migrations == nil {
+		return nil
+	}
+	routes := []route{
+		{"migration", administrating, map[string]handler{
+			http.MethodGet: s.migration, http.MethodPut: s.startMigration, http.MethodDelete: s.cancelMigration,
+		}},
+		{"migration/look", administrating, map[string]handler{http.MethodPost: s.lookAtOldBroker}},
+	}
+	for _, request := range []string{"drain", "finish", "back", "forward"} {
+		routes = append(routes, route{"migration/" + request, administrating, map[string]handler{http.MethodPost: s.changeMigration(request)}})
+	}
+	return routes
+}
+
+// migration answers with the status. It prefers the status of the broker that runs the migration.
+func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
+	status, err := s.config.Migrations.Migration(r.Context())
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	if status.Node != "" && status.Node != s.self() {
+		for _, a := range s.ask(w, r, inquiry{path: "migration", to: []string{status.Node}}) {
+			var live apitypes.Migration
+			if a.status == http.StatusOK && json.Unmarshal(a.body, &live) == nil {
+				status = live
+			} else if a.status != http.StatusNotFound {
+				status.Problem = "the migration's broker " + status.Node + " does not answer: another broker takes over if that lasts"
+			}
+		}
+	}
+	writeJSON(w, status)
+}
+
+func (s *Server) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []string) {
+	var source apitypes.MigrationSource
+	if !decodeUpTo(w, r, maxMigrationSource, &source) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
+	defer cancel()
+	report, err := s.config.Migrations.LookAtOldBroker(ctx, viewerOf(r).owner(), source)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	writeJSON(w, report)
+}
+
+func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []string) {
+	var source apitypes.MigrationSource
+	if decodeUpTo(w, r, maxMigrationSource, &source) {
+		s.steerMigration(w, r, "start", func(ctx context.Context, user string) error {
+			return s.config.Migrations.StartMigration(ctx, user, source)
+		})
+	}
+}
+
+func (s *Server) changeMigration(request string) handler {
+	return func(w http.ResponseWriter, r *http.Request, _ []string) {
+		s.steerMigration(w, r, request, func(ctx context.Context, user string) error {
+			return s.config.Migrations.ChangeMigration(ctx, user, request, isSet(r, "force"))
+		})
+	}
+}
+
+// steerMigration carries out a request, and answers with the new status.
+func (s *Server) steerMigration(w http.ResponseWriter, r *http.Request, request string, do func(ctx context.Context, user string) error) {
+	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
+	defer cancel()
+	if err := do(ctx, viewerOf(r).owner()); err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.config.Logger.Info("migration changed over http", "request", request, "by", viewerOf(r).name)
+	s.migration(w, r, nil)
+}
+
+func (s *Server) cancelMigration(w http.ResponseWriter, r *http.Request, _ []string) {
+	gone, err := s.config.Migrations.CancelMigration(r.Context(), viewerOf(r).owner())
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.config.Logger.Info("migration changed over http", "request", "cancel", "by", viewerOf(r).name)
+	if gone {
+		w.WriteHeader(http.StatusNoContent)
+	} else {
+		w.WriteHeader(http.StatusAccepted)
+	}
+}
+
+// Call handles a request as if user had sent it to this broker. The path follows "/api/". The body is
+// encoded as JSON, and the answer is decoded into result; both may be nil. Call also returns the HTTP
+// status that stands for its error.
+func (s *Server) Call(ctx context.Context, user, method, path string, body, result any) (status int, err error) {
+	var content io.Reader = http.NoBody
+	if body != nil {
+		content = bytes.NewReader(marshal(body))
+	}
+	r, err := http.NewRequestWithContext(ctx, method, apiPrefix+path, content)
+	if err != nil {
+		return http.StatusBadRequest, err
+	}
+	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed a real user to have that name.
+		r = s.withOperator(r)
+	} else {
+		r = s.withViewer(r, user)
+	}
+	a := &answer{header: make(http.Header)}
+	s.asked.ServeHTTP(a, r)
+	if a.WriteHeader(http.StatusOK); a.status >= http.StatusMultipleChoices {
+		failure := struct{ Reason string }{http.StatusText(a.status)}
+		_ = json.Unmarshal(a.body.Bytes(), &failure) // If the body has no reason, the status text is used.
+		return a.status, errors.New(failure.Reason)
+	}
+	if result != nil {
+		err = json.Unmarshal(a.body.Bytes(), result)
+	}
+	return a.status, err
+}

@@ -1,0 +1,70 @@
+package httpserver
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// parseMove checks the ids of a request. args holds the vhost and the source queue.
+func parseMove(m *apitypes.MoveRequest, user string, args []string) (move backlog.Move, err error) {
+	move = backlog.Move{User: user, Vhost: args[0], From: args[1], To: m.To, Selection: backlog.Selection{Match: m.Match}}
+	if move.After, err = messageID(m.After); err != nil {
+		return move, fmt.Errorf("after: want the id of a message")
+	}
+	if move.Until, err = messageID(m.Until); err != nil {
+		return move, fmt.Errorf("until: want the id of a message")
+	}
+	for _, text := range m.IDs {
+		id, err := messageID(text)
+		if err != nil || id == 0 || len(m.IDs) > maxBrowsed {
+			return move, fmt.Errorf("ids: want the ids of up to %d messages", maxBrowsed)
+		}
+		move.IDs = append(move.IDs, id)
+	}
+	slices.Sort(move.IDs)
+	return move, nil
+}
+
+// moveMessages moves messages to another queue.
+func (s *Server) moveMessages(w http.ResponseWriter, r *http.Request, args []string) {
+	s.serveMove(w, r, args, true)
+}
+
+// retryMessages moves messages back to the queues that dead-lettered them.
+func (s *Server) retryMessages(w http.ResponseWriter, r *http.Request, args []string) {
+	s.serveMove(w, r, args, false)
+}
+
+func (s *Server) serveMove(w http.ResponseWriter, r *http.Request, args []string, needsTarget bool) {
+	var body apitypes.MoveRequest
+	if !decode(w, r, &body) {
+		return
+	}
+	move, err := parseMove(&body, viewerOf(r).name, args)
+	if err == nil && needsTarget && move.To == "" {
+		err = fmt.Errorf("to: want the name of a queue")
+	}
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
+	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
+		return
+	}
+	done, err := s.config.Source.MoveMessages(r.Context(), move)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	if done.Moved > 0 {
+		s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", move.User)
+	}
+	writeJSON(w, apitypes.Moved{
+		Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked, Next: idText("", done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
+	})
+}

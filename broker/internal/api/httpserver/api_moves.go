@@ -1,0 +1,129 @@
+package httpserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// This file handles moves of messages out of a queue, which the cluster runs as links. Administrators
+// may see and stop all moves. Other users may see and stop a move if they may read its source queue.
+
+// maxMatch limits the text that selects a move's messages, in bytes. The topology holds the text.
+const maxMatch = 4096
+
+// visibleMoves returns the moves that the viewer may see, in one vhost if args names a vhost. It
+// returns false if it has written an error response.
+func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []string, fresh bool) ([]apitypes.Move, bool) {
+	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+		return nil, false
+	}
+	user := viewerOf(r).name
+	if viewerOf(r).has(administrating) {
+		user = ""
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	moves, err := s.config.Source.Moves(ctx, user, fresh)
+	if err != nil {
+		writeFailure(w, err)
+		return nil, false
+	}
+	return filter(moves, func(m *apitypes.Move) bool { return len(args) == 0 || m.Vhost == args[0] }), true
+}
+
+func (s *Server) moves(w http.ResponseWriter, r *http.Request, args []string) {
+	if moves, ok := s.visibleMoves(w, r, args, false); ok {
+		queue := r.URL.Query().Get("queue")
+		moves = filter(moves, func(m *apitypes.Move) bool { return queue == "" || m.Queue == queue })
+		writeList(w, r, moves, func(m *apitypes.Move) string { return m.Name }, func(m *apitypes.Move) apitypes.Move { return *m })
+	}
+}
+
+// findMove returns the move that args names, or writes an error response and returns nil. Another
+// broker may just have stored the move, so this broker catches up before it answers 404.
+func (s *Server) findMove(w http.ResponseWriter, r *http.Request, args []string) *apitypes.Move {
+	for _, fresh := range []bool{false, true} {
+		moves, ok := s.visibleMoves(w, r, args, fresh)
+		if !ok {
+			return nil
+		}
+		if moves = filter(moves, func(m *apitypes.Move) bool { return m.Name == args[1] }); len(moves) > 0 {
+			return &moves[0]
+		}
+	}
+	notFound(w)
+	return nil
+}
+
+func (s *Server) move(w http.ResponseWriter, r *http.Request, args []string) {
+	if m := s.findMove(w, r, args); m != nil {
+		writeObject(w, r, m)
+	}
+}
+
+func (s *Server) startMove(w http.ResponseWriter, r *http.Request, args []string) {
+	var body apitypes.MoveRequest
+	if !decode(w, r, &body) {
+		return
+	}
+	source := []string{args[0], body.Queue}
+	move, err := parseMove(&body, viewerOf(r).name, source)
+	switch {
+	case body.Queue == "":
+		err = errors.New("queue: want the name of a queue")
+	case len(body.Match) > maxMatch:
+		err = fmt.Errorf("match: want up to %d bytes", maxMatch)
+	}
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
+	if !s.checkVhost(w, r, args[0]) {
+		return
+	}
+	if _, err := s.config.Source.Moves(r.Context(), move.User, false); err != nil { // Check here that the cluster can run moves: the leader may have an older release.
+		writeFailure(w, err)
+		return
+	}
+	if s.forwardedToLeader(w, r, source, marshal(body)) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	started, err := s.config.Source.StartMove(ctx, args[1], move)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.config.Logger.Info("move started over http", "name", args[1], "queue", move.From, "vhost", move.Vhost, "to", move.To, "by", move.User)
+	writeJSON(w, started)
+}
+
+func (s *Server) stopMove(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.findMove(w, r, args) == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	stopped, err := s.config.Source.StopMove(ctx, args[0], args[1], viewerOf(r).name)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.config.Logger.Info("move stopped over http", "name", args[1], "queue", stopped.Queue, "vhost", args[0], "by", viewerOf(r).name)
+	writeJSON(w, stopped)
+}
+
+// MoveBatch moves one batch of a move's messages. It handles the request as if user had sent it to
+// this broker, so the queue's leader moves the batch with that user's present rights. MoveBatch also
+// returns the HTTP status that stands for its error.
+func (s *Server) MoveBatch(ctx context.Context, user, vhost string, batch apitypes.MoveRequest) (moved apitypes.Moved, status int, err error) {
+	path := "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(batch.Queue) + "/messages/retry"
+	status, err = s.Call(ctx, user, http.MethodPost, path, batch, &moved)
+	return moved, status, err
+}

@@ -1,0 +1,50 @@
+package httpserver
+
+import (
+	"encoding/json"
+	"net"
+	"net/http"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// brokerHeader names the broker that answered. Behind a load balancer, a client can't tell otherwise.
+const brokerHeader = "X-Broker"
+
+// named adds brokerHeader to every response of next.
+func (s *Server) named(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(brokerHeader, s.self())
+		next.ServeHTTP(w, r)
+	})
+}
+
+// pages lists where each broker serves the page, so that the page can link to the others when its own
+// broker is gone. The list needs no monitoring tag, just as every AMQP client learns the brokers'
+// addresses from cluster_nodes.
+func (s *Server) pages(w http.ResponseWriter, r *http.Request, _ []string) {
+	listeners := map[string][]apitypes.Listener{s.self(): webListeners(s.config.Source.Node().Listeners)}
+	// Brokers of release 0.2.0 lack this route. Their overview has the listeners, but only for monitoring users.
+	for _, a := range s.askOthers(w, s.withOperator(r), "overview?columns=listeners") {
+		var other struct{ Listeners []apitypes.Listener }
+		if a.status == http.StatusOK && json.Unmarshal(a.body, &other) == nil {
+			listeners[a.broker] = webListeners(other.Listeners)
+		}
+	}
+	pages := []apitypes.BrokerPage{}
+	for _, b := range s.brokers() {
+		if b.State != string(topology.Removed) {
+			host, _, _ := net.SplitHostPort(b.Address) // A single broker has no address.
+			pages = append(pages, apitypes.BrokerPage{Name: b.Name, Host: host, Listeners: listeners[b.Name]})
+		}
+	}
+	writeJSON(w, pages)
+}
+
+// webListeners returns the listeners that serve the page. It never returns nil.
+func webListeners(all []apitypes.Listener) []apitypes.Listener {
+	return filter(append([]apitypes.Listener{}, all...), func(l *apitypes.Listener) bool {
+		return l.Protocol == "http" || l.Protocol == "https"
+	})
+}

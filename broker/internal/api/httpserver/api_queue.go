@@ -1,0 +1,107 @@
+package httpserver
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+func queueName(q *apitypes.Queue) string { return q.Name }
+
+func compareQueues(a, b apitypes.Queue) int { return a.Key().Compare(b.Key()) }
+
+func (s *Server) queues(w http.ResponseWriter, r *http.Request, _ []string) {
+	s.writeQueues(w, r, viewerOf(r).cachedMayAccess())
+}
+
+func (s *Server) queuesOf(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.checkVhost(w, r, args[0]) {
+		s.writeQueues(w, r, func(vhost string) bool { return vhost == args[0] })
+	}
+}
+
+func (s *Server) writeQueues(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) {
+	if s.writeQueuePage(w, r, in) {
+		return
+	}
+	list := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
+	slices.SortFunc(list, compareQueues)
+	if view, ok := s.queueViewer(w, r, shownOf(r, list)); ok {
+		writeList(w, r, list, queueName, view)
+	}
+}
+
+// shownOf returns an upper bound on the number of queues that the response will contain.
+func shownOf(r *http.Request, list []apitypes.Queue) int {
+	query := r.URL.Query()
+	size, err := positive(query.Get("page_size"), defaultPageSize)
+	named, wrong := nameFilter(query.Get("name"), query.Get("use_regex") == "true")
+	if !query.Has("page") || err != nil || wrong != nil {
+		return len(list)
+	}
+	shown := 0
+	for i := range list {
+		if shown < size && named(list[i].Name) {
+			shown++
+		}
+	}
+	return shown
+}
+
+func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
+	if !s.checkVhost(w, r, args[0]) {
+		return
+	}
+	q, consumers, err := s.config.Source.Queue(args[0], args[1])
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	v := s.queueView(&q, windowsOf(r))
+	list, holders := views(consumers, consumerView), notNil(s.config.Source.Holders(args[0], args[1]))
+	if q.Consumers > len(list) || q.Unacked > 0 {
+		for _, a := range s.askOthers(w, r, pathOf(r)) {
+			var there apitypes.Queue
+			if a.status == http.StatusOK && json.Unmarshal(a.body, &there) == nil && there.Details != nil {
+				list = append(list, *there.Details...)
+				if there.Holders != nil {
+					holders = append(holders, *there.Holders...)
+				}
+			}
+		}
+	}
+	v.Details, v.Holders = &list, &holders
+	if found := s.rates.queueAttention(q.Key()).shownTo(viewerOf(r)); len(found) > 0 {
+		v.AttentionDetails = &found
+	}
+	writeObject(w, r, v)
+}
+
+// queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.
+func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
+	if !s.checkVhost(w, r, args[0]) {
+		return
+	}
+	q, _, err := s.config.Source.Queue(args[0], args[1])
+	if err != nil {
+		notFound(w)
+		return
+	}
+	members := []object{}
+	for _, name := range q.Members {
+		state := "follower"
+		if name == q.Node {
+			state = "leader"
+		}
+		members = append(members, object{"Node Name": name, "Raft State": state, "Membership": "voter"})
+	}
+	writeJSON(w, members)
+}
+
+func (s *Server) queueBindings(w http.ResponseWriter, r *http.Request, args []string) {
+	if s.queueExists(w, r, args) {
+		writeBindings(w, r, s.config.Source.BindingsTo(args[0], args[1], false))
+	}
+}

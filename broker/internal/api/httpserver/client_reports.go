@@ -1,0 +1,107 @@
+package httpserver
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// A broker sees only its own clients. So in each round of sampling, every broker asks the others for a
+// report on their clients. Each broker then has the whole cluster's history, which stays complete when
+// another broker stops. Summing the brokers' histories on request would lose the stopped broker's part.
+
+// reportPath is the route of the report. Only other brokers can request it.
+const reportPath = "client-report"
+
+// flow counts the messages that were published, delivered, acked, redelivered and unroutable.
+type flow [5]uint64
+
+// clientReport is a broker's report on its clients. It travels as JSON.
+type clientReport struct {
+	Flows map[string]flow      `json:"flows"` // by vhost, since the broker's start
+	Cases apitypes.ClientCases `json:"cases"` // as of the broker's last round
+}
+
+// clientNews is the result of one round of reports.
+type clientNews struct {
+	flows     map[string]flow // by vhost, since the previous round
+	cases     apitypes.ClientCases
+	uncounted []string // the running brokers that sent no report
+}
+
+// clientReports collects the reports of all brokers.
+type clientReports struct {
+	source Source
+	others others
+	// last holds the previous round's reports by broker, with "" for this one. The sampling goroutine owns
+	// it. Older reports are dropped, because the messages of several rounds would show as a spike in one.
+	last map[string]*clientReport
+
+	mu struct {
+		sync.Mutex
+		cases apitypes.ClientCases // of this broker's clients; replaced, never changed
+	}
+}
+
+// own returns this broker's report.
+func (c *clientReports) own() *clientReport {
+	report := &clientReport{Flows: make(map[string]flow)}
+	for vhost, n := range c.source.VhostCounters() {
+		report.Flows[vhost] = flow{n.Publish, n.DeliverGet(), n.Ack, n.Redeliver, n.DropUnroutable + n.ReturnUnroutable}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	report.Cases = c.mu.cases
+	return report
+}
+
+func (s *Server) clientReport(w http.ResponseWriter, _ *http.Request, _ []string) {
+	writeJSON(w, s.rates.clients.own())
+}
+
+// collect takes one round of reports. It waits up to othersTime for a silent broker.
+func (c *clientReports) collect(ctx context.Context, now time.Time) clientNews {
+	cases := c.source.ClientCases(now)
+	c.mu.Lock()
+	c.mu.cases = cases
+	c.mu.Unlock()
+	news := clientNews{flows: make(map[string]flow), cases: make(apitypes.ClientCases)}
+	reports := map[string]*clientReport{"": c.own()}
+	for _, a := range c.others.askAll(ctx, c.source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: c.source.Others()}) {
+		var report clientReport
+		if a.status == http.StatusOK && json.Unmarshal(a.body, &report) == nil {
+			reports[a.broker] = &report
+		} else { // Release 0.2.0 responds with 404.
+			news.uncounted = append(news.uncounted, a.broker)
+		}
+	}
+	slices.Sort(news.uncounted)
+	for _, broker := range slices.Sorted(maps.Keys(reports)) { // A fixed order keeps the shown cases steady.
+		news.add(c.last[broker], reports[broker])
+	}
+	c.last = reports
+	return news
+}
+
+// add adds a broker's cases, and the messages since its last report, which may be nil.
+func (news *clientNews) add(last, report *clientReport) {
+	for reason, cases := range report.Cases {
+		news.cases[reason] = append(news.cases[reason], cases...)
+	}
+	if last == nil {
+		return
+	}
+	for vhost, counted := range report.Flows {
+		sum, before := news.flows[vhost], last.Flows[vhost]
+		for i, n := range counted {
+			sum[i] += n - min(before[i], n) // A counter falls if its broker restarts, or if its vhost is created again.
+		}
+		news.flows[vhost] = sum
+	}
+}

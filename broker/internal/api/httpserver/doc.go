@@ -1,0 +1,35 @@
+// Package httpserver is the broker's HTTP side: health checks, Prometheus metrics and the management
+// API. The API has the same paths and JSON field names as RabbitMQ's management plugin, so tools
+// written for RabbitMQ work here unchanged.
+//
+// All data comes from a [Source], which the broker implements. The package stores only two things:
+// the samples from which it computes rates, and the reports of other brokers. The Source returns
+// queues, clients and brokers as the structs of package apitypes. It returns users, vhosts and
+// policies in the form in which the topology stores them. A "view" is any of these objects,
+// extended with the derived fields that a response needs.
+//
+// The main files are:
+//
+//	server.go   listens, stops, and dispatches requests to health checks, metrics or the API
+//	router.go   the table of API paths: one line for each resource and method
+//	auth.go     HTTP basic authentication for all paths except health checks and metrics
+//	session.go  signed cookies, which browsers send instead of a password
+//	remote.go   finds the client's address, even behind a proxy
+//	api_*.go    one file for each family of resources
+//	api_move_messages.go  the web page's "move messages" action, and retrying dead letters
+//	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
+//	amqp_client.go  requests that run over AMQP, as the requesting user
+//	view_*.go   add rates and derived fields to objects
+//	forward.go  asks other brokers about their clients; forwards requests to a queue's leader
+//	limiter.go  limits concurrent requests and unread responses
+//	list.go     paging and filtering, the same for every list
+//	fields.go   sorts lists by a field, and limits responses to the requested fields
+//	rates.go    samples counters and computes the rates for RabbitMQ's "…_details" fields
+//	client_reports.go  collects every broker's report on its clients, in each round of sampling
+//	cluster_history.go  the backlog and the rates of each vhost, in the whole cluster
+//	attention.go  the reasons why a queue needs an operator
+//	peer_totals.go  keeps the cluster's totals from falling when other brokers stop
+//
+// To add a resource to the management API, write a handler and add a line to router.go. The web
+// page is in package page, and the metrics are in package metrics.
+package httpserver

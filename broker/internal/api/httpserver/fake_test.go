@@ -1,0 +1,321 @@
+package httpserver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
+// Tests that change the fields while the server runs must hold the mutex.
+type fakeSource struct {
+	sync.Mutex
+	healthy, ready error
+	node           apitypes.Node
+	totals         figures.Totals
+	log            apitypes.Log
+	groups         []apitypes.ClusterGroup
+	cluster        apitypes.Cluster
+	transferred    []string
+	changed        []string // the requested changes, with their arguments
+	changeError    error
+	transferError  error
+	fakeAccess
+	fakeRules
+	fakeLinks
+	fakeBackups
+	fakeOthers
+	queueList      []apitypes.Queue
+	consumers      []apitypes.Consumer
+	holders        []apitypes.Holder // the channels with unacked messages of queue "a/b c"
+	exchangeList   []apitypes.Exchange
+	bindingList    []apitypes.Binding
+	connectionList []apitypes.Connection
+	channelList    []apitypes.Channel
+	vhostCounters  map[string]figures.Counters
+	clientCases    apitypes.ClientCases
+	closed         map[string]string // connection name to reason
+}
+
+func (f *fakeSource) Healthy() error      { return f.healthy }
+func (f *fakeSource) Ready() error        { return f.ready }
+func (f *fakeSource) Node() apitypes.Node { return f.node }
+func (f *fakeSource) Log() apitypes.Log   { return f.log }
+func (f *fakeSource) Groups() []apitypes.ClusterGroup {
+	return append([]apitypes.ClusterGroup(nil), f.groups...)
+}
+func (f *fakeSource) Cluster() apitypes.Cluster {
+	c := f.cluster
+	c.Brokers, c.Promotions = slices.Clone(c.Brokers), slices.Clone(c.Promotions)
+	return c
+}
+
+func (f *fakeSource) Transfer(_ context.Context, group uint32, to string) error {
+	f.transferred = append(f.transferred, fmt.Sprint(group, " ", to))
+	return f.transferError
+}
+
+func (f *fakeSource) change(what ...any) error {
+	f.changed = append(f.changed, strings.TrimSpace(fmt.Sprintln(what...)))
+	return f.changeError
+}
+
+func (f *fakeSource) Replace(_ context.Context, b string) error { return f.change("replace", b) }
+func (f *fakeSource) Drain(_ context.Context, b string) error   { return f.change("drain", b) }
+func (f *fakeSource) Undrain(_ context.Context, b string) error { return f.change("undrain", b) }
+func (f *fakeSource) Remove(_ context.Context, b string) error  { return f.change("remove", b) }
+func (f *fakeSource) Resize(_ context.Context, copies, groups int) error {
+	return f.change("resize", copies, groups)
+}
+func (f *fakeSource) Place(_ context.Context, group uint32, brokers []string) error {
+	return f.change("place", group, brokers)
+}
+func (f *fakeSource) RelocateQueue(_ context.Context, vhost, queue string, group uint32) error {
+	return f.change("move", vhost, queue, group)
+}
+func (f *fakeSource) OpenCluster(_ context.Context, o apitypes.Opening) error {
+	return f.change("open", o)
+}
+func (f *fakeSource) ClusterWithShares() apitypes.Cluster { return f.Cluster() }
+
+func (f *fakeSource) Connect(net.Addr, string) (net.Conn, error) {
+	return nil, errors.New("no AMQP here")
+}
+
+func (f *fakeSource) Exchanges() []apitypes.Exchange {
+	return append([]apitypes.Exchange(nil), f.exchangeList...)
+}
+func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) ([]string, error) {
+	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}, nil
+}
+func (f *fakeSource) Bindings() []apitypes.Binding {
+	return append([]apitypes.Binding(nil), f.bindingList...)
+}
+func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding {
+	return filter(f.Bindings(), func(b *apitypes.Binding) bool {
+		return b.Vhost == vhost && b.Destination == destination && b.ToExchange() == toExchange
+	})
+}
+func (f *fakeSource) Channels() []apitypes.Channel {
+	return append([]apitypes.Channel(nil), f.channelList...)
+}
+func (f *fakeSource) Consumers() []apitypes.Consumer { return slices.Clone(f.consumers) }
+
+func (f *fakeSource) Totals([]apitypes.Queue) figures.Totals {
+	f.Lock()
+	defer f.Unlock()
+	return f.totals
+}
+
+func (f *fakeSource) VhostCounters() map[string]figures.Counters { return f.vhostCounters }
+func (f *fakeSource) ClientCases(time.Time) apitypes.ClientCases { return f.clientCases }
+
+func (f *fakeSource) LedQueues() []apitypes.Queue {
+	return filter(f.Queues(), func(q *apitypes.Queue) bool { return q.Node == f.node.Name })
+}
+
+func (f *fakeSource) Queues() []apitypes.Queue {
+	f.Lock()
+	defer f.Unlock()
+	return append([]apitypes.Queue(nil), f.queueList...)
+}
+
+func (f *fakeSource) Connections() []apitypes.Connection {
+	return append([]apitypes.Connection(nil), f.connectionList...)
+}
+
+func (f *fakeSource) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {
+	for _, q := range f.Queues() {
+		if q.Vhost == vhost && q.Name == name {
+			return q, f.consumers, nil
+		}
+	}
+	return apitypes.Queue{}, nil, apitypes.ErrNotFound
+}
+
+func (f *fakeSource) Holders(_, queue string) []apitypes.Holder {
+	return filter(slices.Clone(f.holders), func(h *apitypes.Holder) bool { return queue == "a/b c" })
+}
+
+func (f *fakeSource) CloseConnection(name, reason string) error {
+	f.Lock()
+	defer f.Unlock()
+	for _, c := range f.connectionList {
+		if c.Name == name {
+			f.closed[name] = reason
+			return nil
+		}
+	}
+	return apitypes.ErrNotFound
+}
+
+// guestOnly admits the user "guest" only from a loopback address, and other users from any address.
+type guestOnly struct{}
+
+func (guestOnly) Authenticate(_ context.Context, user, password string, remote net.Addr) error {
+	switch {
+	case user != "guest" && password == "secret":
+		return nil
+	case user != "guest" || password != "guest":
+		return errors.New("wrong user or password")
+	}
+	return guestOnly{}.Admit(user, remote)
+}
+
+func (guestOnly) Admit(user string, remote net.Addr) error {
+	if user == "guest" && !remote.(*net.TCPAddr).IP.IsLoopback() {
+		return errors.New("guest may come from loopback only")
+	}
+	return nil
+}
+
+func (guestOnly) SessionKey(context.Context, bool) (string, error) { return "key", nil }
+
+func (guestOnly) EndSessions(context.Context, string) error { return nil }
+
+func (guestOnly) SessionEpoch(string) uint64 { return 0 }
+
+func (guestOnly) Opened() error { return nil }
+
+const peer = "127.0.0.1:54084 -> 127.0.0.1:5672"
+
+func newFake() *fakeSource {
+	started := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	return &fakeSource{
+		node: apitypes.Node{
+			Name: "b1", Started: started, MemoryUsed: 10, MemoryLimit: 100, DiskFree: 5, DiskFreeLimit: 50, DiskAlarm: true,
+			DataDirectory: "data",
+			Listeners:     []apitypes.Listener{apitypes.NewListener("b1", "amqp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672})},
+		},
+		totals: figures.Totals{
+			Counters: figures.Counters{Publish: 7, Confirm: 6, Deliver: 3, Get: 2, Ack: 4},
+			Queues:   2, Exchanges: 3, Bindings: 1, Connections: 1, Channels: 1, Consumers: 1, MessagesReady: 5, MessagesUnacked: 2,
+		},
+		log: apitypes.Log{DiskBytes: 1000, LiveBytes: 600, Segments: 2, Compactions: 1},
+		groups: []apitypes.ClusterGroup{
+			{Group: apitypes.Group{ID: 1, Role: "follower", Leader: "b2", Term: 4, Commit: 7, Applied: 7, Last: 7}, Kind: "queues", Preferred: "b2", LastTerm: 4, Lag: 3},
+			{
+				Group: apitypes.Group{ID: 0, Role: "leader", Leader: "b1", Term: 3, Commit: 10, Applied: 9, Last: 11}, Kind: "topology", Preferred: "b1", LastTerm: 3,
+				Mirrors: []apitypes.Mirror{{Name: "b3", Behind: true, Lag: 11}, {Name: "b2", Match: 10, Lag: 1, Heard: true}},
+			},
+		},
+		cluster: apitypes.Cluster{
+			Name: "b1", AckQuorum: "majority",
+			Brokers: []apitypes.Broker{
+				{Name: "b2", Address: "127.0.0.1:6223", Running: true, Since: started},
+				{Name: "b1", Address: "127.0.0.1:6222", Running: true, Since: started},
+				{Name: "b3", Address: "127.0.0.1:6224", Since: started.Add(time.Minute)},
+			},
+			Promotions: []apitypes.Promotion{
+				{
+					Group: 1, When: started.Add(time.Minute), From: "b3", To: "b2", Term: 4, Reason: "gone", Leaderless: 12.5,
+					Positions: []apitypes.Position{{Broker: "b2", Term: 3, Index: 7, Promise: true}, {Broker: "b1", Term: 3, Index: 6}},
+				},
+				{Group: 0, When: started, To: "b1", Term: 1, Reason: "started", Clean: true},
+			},
+			PromotionsTotal: 2, PromotionsUnclean: 1,
+		},
+		fakeRules: fakeRules{limits: map[topology.LimitOf]apitypes.Limits{}},
+		fakeAccess: fakeAccess{
+			vhosts:      []topology.Vhost{{Name: "other"}, {Name: "/", Description: "Default virtual host"}},
+			users:       []topology.User{{Name: "guest", Tags: []string{"administrator"}}, {Name: "admin", Tags: []string{"management"}}},
+			permissions: []topology.Permission{{User: "guest", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}},
+		},
+		queueList: []apitypes.Queue{
+			{Vhost: "/", Name: "q2", State: "running", Node: "b1", Type: "quorum", Durable: true, Members: []string{"b1"}},
+			{
+				Vhost: "/", Name: "a/b c", State: "running", Node: "b1", Type: "classic", Durable: true, Ready: 5, Unacked: 2,
+				Consumers: 1, Arguments: map[string]any{"x-max-length": int32(10)}, Counters: figures.Counters{Publish: 7},
+			},
+		},
+		consumers: []apitypes.Consumer{{
+			Queue: apitypes.QueueName{Vhost: "/", Name: "a/b c"}, Tag: "c1", AckRequired: true, Active: true, Status: "up", Prefetch: 5,
+			Channel: apitypes.ChannelDetails{Name: peer + " (1)", Number: 1, ConnectionName: peer, Node: "b1", User: "guest"},
+		}},
+		exchangeList: []apitypes.Exchange{
+			{Vhost: "/", Name: "", Type: "direct", Durable: true},
+			{Vhost: "/", Name: "amq.topic", Type: "topic", Durable: true},
+			{Vhost: "other", Name: "amq.topic", Type: "topic", Durable: true},
+		},
+		bindingList: []apitypes.Binding{{Vhost: "/", Source: "amq.topic", Destination: "q2", DestinationType: "queue", RoutingKey: "a.b", Arguments: map[string]any{"x": 1}}},
+		connectionList: []apitypes.Connection{{
+			Name: peer, Vhost: "/", User: "guest", State: "running", PeerHost: "127.0.0.1", PeerPort: 54084, Host: "127.0.0.1", Port: 5672,
+			Node: "b1", Type: "network", Protocol: "AMQP 0-9-1", ConnectedAt: started.UnixMilli(), Timeout: 10,
+			ClientProperties: map[string]any{"connection_name": "me", "capabilities": map[string]any{"basic.nack": true}},
+		}},
+		channelList: []apitypes.Channel{{Name: peer + " (1)", Number: 1, Node: "b1", Connection: apitypes.ConnectionDetails{Name: peer}, Vhost: "/", User: "guest", State: "running", Confirm: true}},
+		closed:      map[string]string{},
+	}
+}
+
+func newServer(f *fakeSource) *Server {
+	return New(Config{
+		Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry(), Version: "1.2.3",
+		Logger: slog.New(slog.DiscardHandler),
+	})
+}
+
+// request builds a request from the user "guest" at a loopback address.
+func request(method, target string) *http.Request {
+	r := httptest.NewRequest(method, target, nil)
+	r.RemoteAddr, r.Host = "127.0.0.1:40000", "localhost:15672"
+	r.SetBasicAuth("guest", "guest")
+	return r
+}
+
+func serve(s *Server, r *http.Request) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	s.Handler().ServeHTTP(w, r)
+	return w
+}
+
+func expectStatus(t *testing.T, what string, w *httptest.ResponseRecorder, want int) {
+	t.Helper()
+	if w.Code != want {
+		t.Errorf("%s: got status %d and body %s, want %d", what, w.Code, w.Body, want)
+	}
+}
+
+// get fetches a path as the user "guest" and decodes the JSON answer.
+func get[T any](t *testing.T, s *Server, path string) T {
+	t.Helper()
+	t.Logf("GET %s", path)
+	return decoded[T](t, serve(s, request("GET", path)))
+}
+
+// decoded checks that the response is a 200 with JSON, and decodes it.
+func decoded[T any](t *testing.T, w *httptest.ResponseRecorder) T {
+	t.Helper()
+	if w.Code != http.StatusOK {
+		t.Fatalf("the response is %d %s, want 200", w.Code, w.Body)
+	}
+	if got := w.Header().Get("Content-Type"); got != "application/json" {
+		t.Fatalf("content type %q, want application/json", got)
+	}
+	var v T
+	if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil {
+		t.Fatalf("invalid JSON: %v in %s", err, w.Body)
+	}
+	return v
+}
+
+func body(w *httptest.ResponseRecorder) string {
+	b, _ := io.ReadAll(w.Body)
+	return strings.TrimSpace(string(b))
+}

@@ -1,0 +1,161 @@
+package httpserver
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidwall/gjson"
+)
+
+// A broker knows only its own clients. To answer for the whole cluster, it queries the other
+// brokers.
+
+// askOthers sends a GET request for path to all other brokers.
+func (s *Server) askOthers(w http.ResponseWriter, r *http.Request, path string) []reply {
+	return s.ask(w, r, inquiry{path: path, to: s.config.Source.Others()})
+}
+
+// pathOf returns the request's path without the /api/ prefix.
+func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix) }
+
+func pathAndQueryOf(r *http.Request) string { return strings.TrimPrefix(r.URL.RequestURI(), apiPrefix) }
+
+// forwardToOwner answers a request for an object that this broker lacks. It first locates the
+// object with a GET, so that a request that changes the object goes to only one broker.
+func (s *Server) forwardToOwner(w http.ResponseWriter, r *http.Request) {
+	path := pathAndQueryOf(r)
+	changes := r.Method != http.MethodGet && r.Method != http.MethodHead
+	replies := s.ask(w, r, inquiry{path: path, to: s.config.Source.Others(), all: changes})
+	i := slices.IndexFunc(replies, func(a reply) bool { return a.status != 0 && a.status != http.StatusNotFound })
+	if i < 0 {
+		if silent := silentOf(replies); silent != nil {
+			noAnswer(w, silent)
+		} else {
+			notFound(w)
+		}
+		return
+	}
+	a := replies[i]
+	if changes {
+		a = s.ask(w, r, inquiry{method: r.Method, path: path, to: []string{a.broker}, all: true})[0]
+	}
+	if a.status == 0 {
+		noAnswer(w, []string{a.broker})
+	} else {
+		writeRaw(w, a.status, a.body)
+	}
+}
+
+func noAnswer(w http.ResponseWriter, brokers []string) {
+	writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer in time from "+strings.Join(brokers, ", "))
+}
+
+func writeRaw(w http.ResponseWriter, status int, body []byte) {
+	if len(body) > 0 {
+		w.Header().Set("Content-Type", "application/json")
+	}
+	w.WriteHeader(status)
+	_, _ = w.Write(body)
+}
+
+// clientNames is a boolean query parameter. If it is true, the name filter also matches the names
+// that clients gave to their connections.
+const clientNames = "client_names"
+
+// givenNames lists the JSON paths at which the API's objects hold client-provided names.
+var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
+
+// writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
+// fields to sort on. The last of these fields must hold the item's name.
+func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
+	others := s.askOthers(w, r, pathOf(r))
+	if len(others) == 0 && !isSet(r, clientNames) {
+		writeList(w, r, items, name, view)
+		return
+	}
+	type item struct {
+		raw  json.RawMessage
+		keys []gjson.Result
+	}
+	var all []item
+	add := func(raw []byte) { all = append(all, item{raw, gjson.GetManyBytes(raw, by...)}) }
+	for i := range items {
+		add(marshal(view(&items[i])))
+	}
+	for _, a := range others {
+		if a.status == http.StatusOK {
+			gjson.ParseBytes(a.body).ForEach(func(_, one gjson.Result) bool {
+				add([]byte(one.Raw))
+				return true
+			})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b item) int { return slices.CompareFunc(a.keys, b.keys, compareJSON) })
+	clients := isSet(r, clientNames)
+	writeList(w, r, all, func(i *item) string {
+		if !clients {
+			return i.keys[len(by)-1].Str
+		}
+		var names []string
+		for _, found := range append(gjson.GetManyBytes(i.raw, givenNames...), i.keys[len(by)-1]) {
+			names = append(names, found.Str)
+		}
+		return strings.Join(names, "\n")
+	}, func(i *item) json.RawMessage { return i.raw })
+}
+
+const (
+	// leaderTime is how long a queue's leader may take to move messages.
+	leaderTime = 30 * time.Second
+	// leaderCheckInterval is the interval between checks that the leader is still reachable.
+	leaderCheckInterval = 500 * time.Millisecond
+)
+
+// forwardedToLeader forwards a request about a queue's messages to the queue's leader, and reports
+// whether it wrote a response. It returns false if this broker must handle the request itself.
+func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
+	q, _, err := s.config.Source.Queue(args[0], args[1])
+	if err != nil {
+		notFound(w)
+		return true
+	}
+	if q.Node == s.self() || ownOnly(r) {
+		return false
+	}
+	path := pathAndQueryOf(r)
+	ctx, cancel := context.WithCancel(r.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() { s.watchLeader(ctx, cancel, q.Node) })
+	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: path, to: []string{q.Node}, all: true, body: body, time: leaderTime})
+	cancel()
+	watching.Wait()
+	if len(replies) == 0 || replies[0].status == 0 {
+		writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer from "+q.Node+", the queue's last known leader: try again")
+		return true
+	}
+	writeRaw(w, replies[0].status, replies[0].body)
+	return true
+}
+
+// watchLeader calls the callback when the given broker becomes unreachable. An unreachable broker
+// will send no reply, and another broker will soon be the leader.
+func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
+	ticker := time.NewTicker(leaderCheckInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			if !slices.Contains(s.config.Source.Others(), broker) {
+				lost()
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package httpserver
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestHealthChecksSayWhatIsWrong(t *testing.T) {
+	f := newFake()
+	s := newServer(f)
+	for i := range f.groups {
+		f.groups[i].Members = []string{"b1", "b2", "b3"}
+	}
+	check := func(path string, code int, want string) {
+		t.Helper()
+		if w := serve(s, request("GET", "/api/"+path)); w.Code != code || !strings.Contains(w.Body.String(), want) {
+			t.Errorf("GET %s = %d %s, want %d with %s", path, w.Code, w.Body, code, want)
+		}
+	}
+	const checks = "health/checks/"
+	check(checks+"alarms", 200, `{"status":"ok"}`)
+	check(checks+"port-listener/5672", 200, `{"port":5672,"status":"ok"}`)
+	check(checks+"port-listener/5671", 503, `"missing":5671,"ports":[5672]`)
+	check(checks+"protocol-listener/amqp091", 200, `"protocol":"amqp"`)
+	check(checks+"protocol-listener/stomp,amqp", 200, `"protocol":"amqp"`)
+	check(checks+"protocol-listener/amqps", 503, `"missing":"amqps","protocols":["amqp"]`)
+	check(checks+"certificate-expiration/1/months", 200, "ok")
+	check(checks+"certificate-expiration/1/Months", 200, "ok")
+	check(checks+"certificate-expiration/1/ages", 400, "bad_request")
+	check(checks+"certificate-expiration/x/days", 400, "bad_request")
+	check(checks+"port-listener/x", 400, "bad_request")
+	check(checks+"is-in-service", 200, "ok")
+	check(checks+"below-node-connection-limit", 200, `{"connections":1,"limit":0,"status":"ok"}`)
+	f.node.SocketsTotal = 1
+	check(checks+"below-node-connection-limit", 503, `{"connections":1,"limit":1,"reason":"`)
+	check("vhost-limits/%2f", 200, "[]")
+	check("vhost-limits/none", 404, "")
+	check("users/without-permissions", 200, "[")
+
+	// b3 is down, so there is no majority without b1.
+	check(checks+"node-is-quorum-critical", 503, `"queues":[{"members":["b1","b2","b3"],"name":"group 0"}`)
+	f.cluster.Brokers[2].Running = true
+	check(checks+"node-is-quorum-critical", 200, "ok")
+
+	f.cluster.Brokers[0].Alarm = "low on memory & disk"
+	check(checks+"alarms", 503, `"alarms":[{"node":"b2","resource":"memory"},{"node":"b2","resource":"disk"}]`)
+	check(checks+"local-alarms", 200, "ok")
+	f.node.CertificateEnds = time.Now().AddDate(0, 0, 20)
+	check(checks+"certificate-expiration/2/weeks", 200, "ok")
+	check(checks+"certificate-expiration/1/months", 503, `"expired":[{"expires_on":"`)
+	f.groups[0].Leader = ""
+	check(checks+"quorum-queues-without-elected-leaders/all-vhosts", 503, `"name":"group 1"`)
+	f.ready = errors.New("the broker stops")
+	check(checks+"is-in-service", 503, "the broker stops")
+}

@@ -1,0 +1,171 @@
+package httpserver
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/s2"
+)
+
+const (
+	// othersTime is the timeout for other brokers' replies. If a broker times out, the response
+	// omits its data. Read requests then skip that broker until silentTime has passed, because a
+	// waiting request occupies one of the limiter's slots.
+	othersTime = 2 * time.Second
+	silentTime = 10 * time.Second
+	// missingHeader is the HTTP header that lists the brokers whose data is missing from a response.
+	missingHeader = "X-Missing-Brokers"
+)
+
+// question is an API request that one broker sends to another on behalf of a user.
+type question struct {
+	Method, Path string          // Path includes the query
+	User         string          // authenticated by the sender; "" for the local operator
+	Reason       string          // the header X-Reason
+	Body         json.RawMessage `json:",omitempty"`
+}
+
+type askedKey struct{}
+
+// ownOnly reports whether a request concerns only this broker. That is the case if another broker
+// sent the request, or if the request has the parameter ?own=true.
+func ownOnly(r *http.Request) bool {
+	return r.Context().Value(askedKey{}) != nil || isSet(r, "own")
+}
+
+// Answer handles another broker's question, using only local data.
+func (s *Server) Answer(text []byte) (found []byte) {
+	var q question
+	if json.Unmarshal(text, &q) != nil {
+		return nil
+	}
+	defer func() { // Recover from panics, as net/http does.
+		if failure := recover(); failure != nil {
+			s.config.Logger.Error("a request from another broker panicked", "path", q.Path, "error", failure)
+			found = nil
+		}
+	}()
+	r, err := http.NewRequestWithContext(context.WithValue(context.Background(), askedKey{}, true), q.Method, apiPrefix+q.Path, bytes.NewReader(q.Body))
+	if err != nil {
+		return nil
+	}
+	r.Header.Set("X-Reason", q.Reason)
+	a := &answer{header: make(http.Header)}
+	if q.User == "" {
+		r = s.withOperator(r)
+	} else {
+		r = s.withViewer(r, q.User)
+	}
+	s.asked.ServeHTTP(a, r)
+	a.WriteHeader(http.StatusOK)
+	return append([]byte{byte(a.status >> 8), byte(a.status)}, s2.Encode(nil, a.body.Bytes())...)
+}
+
+// inquiry describes a request to several brokers.
+type inquiry struct {
+	method string // GET if empty
+	path   string
+	// If inquiry.named is set, each target broker's name is appended to the path.
+	named bool
+	to    []string
+	// If inquiry.all is set, the request is sent even to brokers that timed out recently.
+	all  bool
+	body json.RawMessage
+	time time.Duration // timeout; 0 means othersTime
+}
+
+// reply is another broker's response. Status 0 means that the broker did not respond.
+type reply struct {
+	broker string
+	status int
+	body   []byte
+}
+
+func silentOf(replies []reply) (brokers []string) {
+	for _, a := range replies {
+		if a.status == 0 {
+			brokers = append(brokers, a.broker)
+		}
+	}
+	return brokers
+}
+
+// ask queries brokers concurrently. If some do not respond, it lists them in the response header
+// missingHeader.
+func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply {
+	if len(i.to) == 0 || ownOnly(r) {
+		return nil
+	}
+	begun := time.Now()
+	i.method = cmp.Or(i.method, http.MethodGet)
+	replies := s.others.askAll(r.Context(), s.config.Source, question{Method: i.method, User: viewerOf(r).name, Reason: r.Header.Get("X-Reason"), Body: i.body}, i)
+	if a, is := w.(*answer); is {
+		a.waited += time.Since(begun)
+	}
+	if silent := silentOf(replies); silent != nil {
+		w.Header().Set(missingHeader, strings.Join(silent, ", "))
+	}
+	return replies
+}
+
+// The type "others" tracks which of the other brokers have timed out.
+type others struct {
+	mu     sync.Mutex
+	silent map[string]time.Time // time of the last timeout, by broker
+}
+
+// askAll sends a question to the inquiry's brokers concurrently, with the inquiry's path.
+func (o *others) askAll(ctx context.Context, source Others, q question, i inquiry) []reply {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(i.time, othersTime))
+	defer cancel()
+	replies := make([]reply, len(i.to))
+	var asking sync.WaitGroup
+	for n, broker := range i.to {
+		if q.Path = i.path; i.named {
+			q.Path += url.PathEscape(broker)
+		}
+		text := marshal(q)
+		asking.Go(func() {
+			found := o.ask(ctx, source, broker, text, &i)
+			replies[n] = reply{broker: broker}
+			if len(found) < 2 {
+				return
+			}
+			if body, err := s2.Decode(nil, found[2:]); err == nil {
+				replies[n].status, replies[n].body = int(found[0])<<8|int(found[1]), body
+			}
+		})
+	}
+	asking.Wait()
+	return replies
+}
+
+// ask returns a broker's answer, or nil if there is none.
+func (o *others) ask(ctx context.Context, source Others, broker string, text []byte, i *inquiry) (found []byte) {
+	o.mu.Lock()
+	since, silent := o.silent[broker]
+	o.mu.Unlock()
+	var err error
+	if i.all || !silent || time.Since(since) > silentTime {
+		found, err = source.Ask(ctx, broker, text)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if errors.Is(err, context.DeadlineExceeded) {
+		if o.silent == nil {
+			o.silent = make(map[string]time.Time)
+		}
+		o.silent[broker] = time.Now()
+	} else if len(found) > 0 {
+		delete(o.silent, broker)
+	}
+	return found
+}

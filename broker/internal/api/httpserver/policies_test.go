@@ -1,0 +1,43 @@
+package httpserver
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+func TestPolicyRoutesCheckUserRights(t *testing.T) {
+	f := newFake()
+	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}}, topology.User{Name: "stranger", Tags: []string{"policymaker"}})
+	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})
+	s := newServer(f)
+	const (
+		body = `{"pattern":"^q","definition":{"max-length":5,"overflow":"drop-head"},"priority":2,"apply-to":"queues"}`
+		view = `{"vhost":"/","name":"p","pattern":"^q","apply-to":"queues","definition":{"max-length":5,"overflow":"drop-head"},"priority":2}`
+	)
+	play(t, s, "maker", []exchange{
+		{"PUT", "policies/%2f/p", body, 201, ""},
+		{"PUT", "policies/%2f/p", body, 204, ""},
+		{"POST", "policies/%2f/p/losses", body, 200, "[]"},
+		{"GET", "policies/%2f/p", "", 200, view},
+		{"PUT", "operator-policies/%2f/p", body, 401, "Not administrator user"},
+	})
+	play(t, s, "looker", []exchange{
+		{"GET", "policies", "", 200, "[" + view + "]"},
+		{"PUT", "policies/%2f/p", body, 401, "Not policymaker user"},
+		{"DELETE", "policies/%2f/p", "", 401, "Not policymaker user"},
+	})
+	play(t, s, "stranger", []exchange{
+		{"GET", "policies", "", 200, "[]"},
+		{"POST", "policies/%2f/p/losses", body, 401, "access virtual host"},
+		{"PUT", "policies/%2f/p", body, 401, "access virtual host"},
+	})
+	play(t, s, "guest", []exchange{
+		{"PUT", "operator-policies/%2f/p", body, 201, ""},
+		{"GET", "operator-policies/%2f", "", 200, "[" + view + "]"},
+		{"DELETE", "operator-policies/%2f/p", "", 204, ""},
+		{"GET", "operator-policies", "", 200, "[]"},
+		{"DELETE", "policies/%2f/p", "", 204, ""},
+		{"DELETE", "policies/%2f/p", "", 404, nothing},
+	})
+}

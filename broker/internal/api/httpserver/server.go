@@ -1,0 +1,212 @@
+package httpserver
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
+)
+
+// DefaultSampleInterval is the time between two samples for rates, the same
+// as RabbitMQ's.
+const DefaultSampleInterval = 5 * time.Second
+
+// Config configures a Server.
+type Config struct {
+	Source        Source        // required
+	Authenticator Authenticator // required
+	Control       Control       // required
+	// Migrations may be nil. The API then has no routes for migrations.
+	Migrations Migrations
+	// Metrics is required. The caller creates it, because other components start counting before the
+	// Server exists.
+	Metrics *metrics.Registry
+	// Version is MirrorMQ's version, shown in the overview.
+	Version string
+	// SampleInterval is the time between two samples of the counters that
+	// rates are computed from. 0 means DefaultSampleInterval.
+	SampleInterval time.Duration
+	// Token is a secret that gives administrator rights to a client on this machine. Such a client
+	// needs no user account. "" disables the token.
+	Token string
+	// Prove is the handler through which the command-line tool verifies the broker's identity, before
+	// the tool sends the Token. It may be nil.
+	Prove http.HandlerFunc
+	// Ports holds the ports of the broker's listeners, by scheme.
+	Ports map[string]int
+	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
+	DefaultQueueType string
+	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
+	MaxSockets int
+	Logger     *slog.Logger // nil discards the log
+}
+
+func (c *Config) setDefaults() {
+	if c.SampleInterval <= 0 {
+		c.SampleInterval = DefaultSampleInterval
+	}
+	if c.MaxSockets <= 0 {
+		c.MaxSockets = DefaultMaxSockets
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+}
+
+// Server is the HTTP side of one broker.
+type Server struct {
+	config   Config
+	rates    *rates
+	http     *http.Server
+	open     []*http.Server // servers that require no login
+	limiters limiters
+	sockets  sockets
+	streams  streams
+	asked    *router       // serves requests from other brokers
+	self     func() string // the broker's name
+	others   others
+
+	cancel context.CancelFunc
+	done   sync.WaitGroup
+}
+
+// New makes a Server and attaches its Source to the metrics. The Server serves nothing until Start
+// is called, but its Handler can be used at once.
+func New(c Config) *Server {
+	c.setDefaults()
+	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets}}
+	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
+	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
+	c.Metrics.Attach(c.Source, c.Version)
+	s.http = s.newHTTP(s.Handler())
+	s.http.RegisterOnShutdown(s.streams.stop)
+	return s
+}
+
+func (s *Server) newHTTP(handler http.Handler) *http.Server {
+	return &http.Server{
+		Handler:           handler,
+		ReadHeaderTimeout: 10 * time.Second,
+		ReadTimeout:       time.Minute,
+		WriteTimeout:      time.Minute,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    64 << 10,
+		ConnState:         s.sockets.changed,
+		ErrorLog:          slog.NewLogLogger(s.config.Logger.Handler(), slog.LevelDebug),
+	}
+}
+
+// Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz,
+// /ports, /metrics and /cli/rabbitmqadmin do not.
+func (s *Server) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
+	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
+	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
+	mux.HandleFunc("GET /ports", s.ports)
+	mux.HandleFunc("GET /cli/rabbitmqadmin", serveScript)
+	if s.config.Prove != nil {
+		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
+	}
+	router := newRouter(s.withScriptRoute(s.routes(true)))
+	api, login := ownOrigin(s.authenticated(s.named(router))), ownOrigin(http.HandlerFunc(s.login))
+	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))
+	files := webpage.Handler(mux)
+	// API requests bypass the mux, which would redirect unclean paths, such as the path of a queue
+	// named "..".
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		switch {
+		case isLogin(r):
+			login.ServeHTTP(w, r)
+		case isAPI(r) && r.Method == http.MethodOptions:
+			router.options(w, r)
+		case isAPI(r):
+			api.ServeHTTP(w, r)
+		case r.URL.Path == "/" && !strings.Contains(r.Header.Get("Accept"), "text/html"): // The client is not a browser.
+			mux.ServeHTTP(w, r)
+		default:
+			files.ServeHTTP(w, r)
+		}
+	})
+}
+
+// Start serves on the listeners and samples the counters for rates, until Close. The Server takes
+// ownership of the listeners. Start returns at once.
+func (s *Server) Start(listeners ...net.Listener) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.cancel = cancel
+	for _, l := range listeners {
+		s.serve(s.http, l)
+	}
+	s.done.Go(func() { s.rates.run(ctx) })
+}
+
+// StartOpen serves handler on l without authentication, until Close. It returns at once. REQUIRES:
+// Close has not been called.
+func (s *Server) StartOpen(l net.Listener, handler http.Handler) {
+	server := s.newHTTP(s.limiters.reads.limitHTTP(handler))
+	s.open = append(s.open, server)
+	s.serve(server, l)
+}
+
+func (s *Server) serve(server *http.Server, l net.Listener) {
+	s.done.Go(func() {
+		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			s.config.Logger.Error("http server stopped", "error", err)
+		}
+	})
+}
+
+// Close stops accepting connections and waits for the requests in flight. When ctx ends, it aborts the
+// remaining requests. It also waits for the Server's goroutines. Close is idempotent.
+func (s *Server) Close(ctx context.Context) error {
+	var err error
+	for _, server := range append(s.open, s.http) {
+		failed := server.Shutdown(ctx)
+		if failed != nil {
+			_ = server.Close() // Close the connections that Shutdown gave up on.
+		}
+		err = errors.Join(err, failed)
+	}
+	if s.cancel != nil {
+		s.cancel()
+	}
+	s.done.Wait()
+	return err
+}
+
+// probe returns a handler that responds with 200 and "ok", or with 503 and the check's error.
+func probe(check func() error) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		w.Header().Set("Cache-Control", "no-cache")
+		if err := check(); err != nil {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = w.Write([]byte(err.Error() + "\n"))
+			return
+		}
+		_, _ = w.Write([]byte("ok\n"))
+	}
+}
+
+// index serves a plain-text list of paths at the root. Browsers get the web page instead.
+func index(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write([]byte(`MirrorMQ
+
+/healthz       is the broker working
+/readyz        can it serve clients
+/metrics       Prometheus metrics
+/api/overview  management API (see also /api/queues, /api/connections, /api/nodes)
+/api/cluster   brokers, groups, mirrors and changes of leaders
+`))
+}

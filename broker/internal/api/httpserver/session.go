@@ -1,0 +1,192 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// A session is a cookie with the user's name, an expiry time and a signature that every broker of
+// the cluster can check. The signature covers the user's password hash, tags and session epoch (a
+// number that changes at sign-out), so changing any of them ends the session.
+
+const (
+	loginPath = apiPrefix + "login"
+	// sessionTime is how long a session lasts.
+	sessionTime = 8 * time.Hour
+	// pageHeader marks requests from the web page. The page has a login form, so these requests must
+	// not trigger the browser's password dialogue.
+	pageHeader = "X-Requested-With"
+)
+
+// cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
+// to every port of that host. The cookie for HTTPS has a different name, because browsers don't let
+// an HTTP response overwrite a Secure cookie.
+func cookieName(key string, secure bool) string {
+	sum := sha256.Sum256([]byte(key))
+	name := "mirrormq-" + hex.EncodeToString(sum[:4])
+	if secure {
+		name += "-https"
+	}
+	return name
+}
+
+// setCookie sends the session's cookie. A negative lifetime deletes it.
+func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lifetime time.Duration) {
+	secure := overHTTPS(r)
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName(key, secure), Value: value, Path: "/", Expires: time.Now().Add(lifetime), MaxAge: int(lifetime / time.Second),
+		Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	})
+}
+
+func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
+	mac := hmac.New(sha256.New, []byte(key))
+	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
+	if epoch > 0 { // Brokers of release 0.2.0 sign without the epoch.
+		signed = append(signed, epoch)
+	}
+	mac.Write(marshal(signed))
+	return mac.Sum(nil)
+}
+
+// newSession returns the value of a user's cookie.
+func newSession(key string, u *topology.User, epoch uint64, now time.Time) string {
+	ends := now.Add(sessionTime).Unix()
+	text := base64.RawURLEncoding.EncodeToString
+	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, epoch, ends))
+}
+
+// sessionOf returns the user of the request's session, if the session is valid.
+func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
+	if len(r.Cookies()) == 0 {
+		return "", false
+	}
+	key, err := s.config.Authenticator.SessionKey(r.Context(), false)
+	if err != nil || key == "" {
+		return "", false
+	}
+	cookie, err := r.Cookie(cookieName(key, overHTTPS(r)))
+	if err != nil {
+		return "", false
+	}
+	parts := strings.Split(cookie.Value, ".")
+	if len(parts) != 3 {
+		return "", false
+	}
+	name, err := base64.RawURLEncoding.DecodeString(parts[0])
+	ends, timeErr := strconv.ParseInt(parts[1], 10, 64)
+	signature, signatureErr := base64.RawURLEncoding.DecodeString(parts[2])
+	if cmp.Or(err, timeErr, signatureErr) != nil || time.Now().Unix() >= ends {
+		return "", false
+	}
+	u, there := s.config.Source.User(string(name))
+	if !there || !hmac.Equal(signature, sign(key, &u, s.config.Authenticator.SessionEpoch(u.Name), ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
+		return "", false
+	}
+	return u.Name, true
+}
+
+// login handles /api/login. A POST checks a name and password, sent as JSON or as a form, and
+// starts a session. A DELETE signs out.
+func (s *Server) login(w http.ResponseWriter, r *http.Request) {
+	switch r.Method {
+	case http.MethodPost:
+	case http.MethodDelete:
+		s.signOut(w, r)
+		return
+	default:
+		w.Header().Set("Allow", "DELETE, POST")
+		w.WriteHeader(http.StatusMethodNotAllowed)
+		return
+	}
+	var given struct{ Username, Password string }
+	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/x-www-form-urlencoded" {
+		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
+		given.Username, given.Password = r.PostFormValue("username"), r.PostFormValue("password")
+	} else if !decode(w, r, &given) {
+		return
+	}
+	u, there := s.config.Source.User(given.Username) // Read the user before authenticating: if the password changes meanwhile, the session is signed with the old hash and is invalid.
+	epoch := s.config.Authenticator.SessionEpoch(given.Username)
+	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
+		s.refuseLogin(w, r, given.Username, err)
+		return
+	}
+	r = s.withViewer(r, given.Username)
+	if !viewerOf(r).has(managing) {
+		refuse(w, refusals[managing])
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	key, err := s.config.Authenticator.SessionKey(ctx, true)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	if !there {
+		s.refuseLogin(w, r, given.Username, errors.New("the user was deleted meanwhile"))
+		return
+	}
+	setCookie(w, r, key, newSession(key, &u, epoch, time.Now()), sessionTime)
+	s.whoami(w, r, nil)
+}
+
+// signOut ends all of the user's sessions, because the broker can't tell a cookie from a copy of it.
+// Ending the sessions needs a majority of the brokers, but the browser's cookie is deleted even
+// without a majority.
+func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	key, err := s.config.Authenticator.SessionKey(ctx, false)
+	if err != nil {
+		s.refuseLogin(w, r, "", err)
+		return
+	}
+	if key != "" {
+		setCookie(w, r, key, "", -sessionTime)
+	}
+	if user, ok := s.sessionOf(r); ok {
+		if err := s.config.Authenticator.EndSessions(ctx, user); err != nil {
+			writeFailure(w, fmt.Errorf("the cookie is deleted here, but copies of it may still work: %w", err))
+			return
+		}
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// ownPermission holds the requesting user's permissions in one vhost.
+type ownPermission struct {
+	Vhost     string `json:"vhost"`
+	Configure string `json:"configure"`
+	Write     string `json:"write"`
+	Read      string `json:"read"`
+}
+
+// ownPermissions lists the requesting user's permissions, so that the web page offers only allowed
+// actions.
+func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
+	own := []ownPermission{}
+	for _, p := range s.config.Source.Permissions() {
+		if p.User == viewerOf(r).name {
+			own = append(own, ownPermission{p.Vhost, p.Configure, p.Write, p.Read})
+		}
+	}
+	writeJSON(w, own)
+}
+
+// isLogin reports whether a request is for login.
+func isLogin(r *http.Request) bool { return strings.TrimSuffix(r.URL.Path, "/") == loginPath }

@@ -1,0 +1,238 @@
+package httpserver
+
+import (
+	"context"
+	"io"
+	"net"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Authenticator decides who may use the HTTP API.
+type Authenticator interface {
+	// Authenticate returns nil if the password is correct and the user may connect from the given
+	// address. The user "guest" may connect only from loopback. Authenticate is called once per
+	// request, from many goroutines, and may block until ctx ends.
+	//
+	// The error's text is for the log, never for the client. An error that base.Logged has marked is
+	// already in the log. The error wraps base.ErrLoginUnchecked if the password was not checked.
+	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
+	// Admit returns nil if the user may connect from the given address.
+	Admit(user string, remote net.Addr) error
+	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, the
+	// argument create decides: SessionKey generates a key if it is true, and returns "" otherwise.
+	SessionKey(ctx context.Context, create bool) (string, error)
+	// SessionEpoch returns a number that rises whenever a user's sessions end.
+	SessionEpoch(user string) uint64
+	// EndSessions ends all of a user's sessions, at all brokers.
+	EndSessions(ctx context.Context, user string) error
+	// Opened returns ErrNotReady with a reason until the broker knows its users, and nil afterwards.
+	Opened() error
+}
+
+// Source provides the data and the operations of the HTTP API. Its methods are called concurrently.
+// They must not wait for the disk, and may wait only briefly for other brokers. Returned slices
+// belong to the caller and need not be sorted, but the caller must not modify the tables and lists
+// inside their items. The errors named below are in package apitypes.
+type Source interface {
+	metrics.Source
+
+	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
+	// as a failed disk write, so that a supervisor restarts the broker.
+	Healthy() error
+	// Ready returns nil while the broker can serve clients. Otherwise it returns an error that says
+	// what the broker is waiting for.
+	Ready() error
+
+	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
+	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
+	// means that the transfer did not finish in time.
+	Transfer(ctx context.Context, group uint32, to string) error
+	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
+	// returns once that member has joined all groups. Errors are as for Transfer.
+	Replace(ctx context.Context, broker string) error
+	// The next five methods return once the change is committed. Errors are as for Transfer.
+	//   - Drain gives a broker's copies and leadership to other brokers, as far as that is possible.
+	//   - Undrain gives the broker its share of copies and leadership again.
+	//   - Remove drains the broker and then removes it from the cluster permanently.
+	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
+	//   - Place sets the brokers of a queue group, leader first. If the list is empty, the cluster
+	//     chooses the brokers.
+	Drain(ctx context.Context, broker string) error
+	Undrain(ctx context.Context, broker string) error
+	Remove(ctx context.Context, broker string) error
+	Resize(ctx context.Context, copies, groups int) error
+	Place(ctx context.Context, group uint32, brokers []string) error
+	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
+	// new group.
+	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
+	// OpenCluster lets other brokers join a standalone broker.
+	OpenCluster(ctx context.Context, o apitypes.Opening) error
+	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
+	// much rebalancing is left. It asks the groups' leaders.
+	ClusterWithShares() apitypes.Cluster
+
+	Access
+	Rules
+	Links
+	Importer
+	Backups
+	Others
+	Messages
+	Queues() []apitypes.Queue // in any order
+	// Describe returns the named queues in the order of the names. It omits deleted queues.
+	Describe([]apitypes.QueueName) []apitypes.Queue
+	// Queue returns one queue and its consumers.
+	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
+	// Holders returns this broker's channels that hold unacked messages of a queue.
+	Holders(vhost, queue string) []apitypes.Holder
+	// Route finds the queues that a message would go to, in the order of their names.
+	// It returns an error for a CC or BCC header that is not a list.
+	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
+	// BindingsTo returns the bindings to one queue or exchange, in any order.
+	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
+	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
+	Connect(client net.Addr, user string) (net.Conn, error)
+
+	// CloseConnection closes the named connection with 320 CONNECTION_FORCED and the reason as its
+	// text. It returns ErrNotFound if there is no such connection.
+	CloseConnection(name, reason string) error
+	Consumers() []apitypes.Consumer
+	// VhostCounters returns the counters of this broker's clients, by vhost.
+	VhostCounters() map[string]figures.Counters
+	// ClientCases returns the cases among this broker's clients that need attention. It is called once
+	// in each round of sampling.
+	ClientCases(now time.Time) apitypes.ClientCases
+}
+
+// Access is the part of a Source that manages users, permissions, vhosts and policies. A method
+// that makes a change returns once every reachable broker has applied the change. If no majority of
+// brokers is up, the call blocks until ctx ends, and the change may still take effect later. Errors
+// wrap ErrInvalid or ErrRefused; deleting a missing object returns ErrNotFound.
+type Access interface {
+	Users() []topology.User
+	// User returns one user. It is called for each request.
+	User(name string) (topology.User, bool)
+	// MayEnter reports whether the vhost exists and the user has permissions in it.
+	MayEnter(user, vhost string) bool
+	// PutUser creates a user, or changes a user's password and tags.
+	PutUser(ctx context.Context, u topology.User) (created bool, err error)
+	DeleteUser(ctx context.Context, name string) error
+	// HashPassword returns a value for User.PasswordHash, using SHA-256.
+	HashPassword(password string) []byte
+
+	Permissions() []topology.Permission
+	// PutPermission sets a user's permissions in a vhost. It returns ErrNotFound if there is no such
+	// user or vhost.
+	PutPermission(ctx context.Context, p topology.Permission) (created bool, err error)
+	DeletePermission(ctx context.Context, user, vhost string) error
+
+	Vhosts() []topology.Vhost
+	// PutVhost creates a vhost or updates its metadata. The creator gets full permissions in a new
+	// vhost.
+	PutVhost(ctx context.Context, v topology.Vhost, creator string) (created bool, err error)
+	// DeleteVhost deletes a vhost with all that is in it, and closes its connections.
+	DeleteVhost(ctx context.Context, name string) error
+
+	Policies() []topology.Policy
+	// PutPolicy creates or replaces a policy.
+	PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error)
+	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
+	// definition stands for its deletion.
+	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
+	DeletePolicy(ctx context.Context, vhost, name string, operator bool) error
+}
+
+// Rules is the part of a Source that manages limits, parameters and topic permissions. Changes
+// behave as described for Access.
+type Rules interface {
+	// Limits returns the limits of the vhosts and users that have any.
+	Limits() map[topology.LimitOf]apitypes.Limits
+	// PutLimits atomically changes limits of a vhost or a user. A nil value removes a limit. It
+	// returns ErrNotFound if there is no such vhost or user.
+	PutLimits(ctx context.Context, of topology.LimitOf, most map[string]*int64) error
+
+	// Parameters returns all vhost parameters and global parameters.
+	Parameters() []topology.Parameter
+	// PutParameter creates or updates a parameter, with its owner. It returns ErrNotFound if there is
+	// no such vhost.
+	PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error)
+	// DeleteParameter deletes a parameter. It ignores p.Value.
+	DeleteParameter(ctx context.Context, p topology.Parameter) error
+
+	TopicPermissions() []topology.TopicPermission
+	// PutTopicPermission sets the keys that a user may publish and bind with. It returns ErrNotFound
+	// if there is no such user or vhost.
+	PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error)
+	// DeleteTopicPermission removes a user's topic permission for one exchange. If exchange is nil, it
+	// removes the user's topic permissions for all exchanges of the vhost.
+	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
+}
+
+// Links is the part of a Source that knows shovels, federation links and moves.
+type Links interface {
+	// PlannedLinks returns all links of the cluster with their brokers, as the topology knows them.
+	PlannedLinks() []apitypes.Link
+	// RunningLinks returns the statuses of the links that are assigned to this broker.
+	RunningLinks() []apitypes.Link
+	// RestartLink restarts a link on any broker. If the link has no owner, an administrator who
+	// restarts it becomes its owner, and other users get ErrForbidden.
+	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
+}
+
+// Importer is the part of a Source that imports definitions.
+type Importer interface {
+	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
+	// that was not accepted. Existing users, permissions, policies, limits and parameters are
+	// overwritten; other existing objects are kept even if they differ from the file. The user named in
+	// "by" gets full permissions in new vhosts.
+	Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error)
+}
+
+// Backups is the part of a Source that makes and restores backups.
+type Backups interface {
+	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
+	// ErrRefused are returned before anything is written.
+	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
+	// Restore reads a backup and recreates its contents. It returns ErrInvalid if the input is
+	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
+	// leave a partial restore.
+	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
+}
+
+// Messages is the part of a Source that handles individual messages. It works on queues that this
+// broker leads, with the permissions of the requesting user.
+//
+// Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
+type Messages interface {
+	// Browse returns up to count messages without delivering them. The argument payload is the most
+	// bytes to return of each body. The user is "" for the local operator.
+	Browse(ctx context.Context, user string, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error)
+	// EndDelays cancels or releases one batch of the selected delayed messages.
+	EndDelays(ctx context.Context, user string, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error)
+	// MoveMessages moves one batch of the selected messages to other queues.
+	MoveMessages(context.Context, backlog.Move) (backlog.Moved, error)
+	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the
+	// same move exists under that name, StartMove returns the existing move.
+	StartMove(ctx context.Context, name string, m backlog.Move) (apitypes.Move, error)
+	// Moves returns the running and recent moves out of the queues that user may read, oldest first.
+	// The user "" may read all queues. If fresh is set, the result has all committed changes.
+	Moves(ctx context.Context, user string, fresh bool) ([]apitypes.Move, error)
+	// StopMove makes a move end after its current batch.
+	StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error)
+}
+
+// Others is the part of a Source that reaches the other brokers.
+type Others interface {
+	// Others returns the names of the brokers that can be queried.
+	Others() []string
+	// Ask sends a question to another broker and returns the result of Server.Answer on that broker.
+	Ask(ctx context.Context, broker string, question []byte) ([]byte, error)
+}

@@ -1,0 +1,50 @@
+package httpserver
+
+import (
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+var nodeBasics = apitypes.NodeBasics{RatesMode: "basic", Plugins: []string{}, Compatible: apitypes.FollowedRabbitMQ}
+
+func newPeerView(b *apitypes.Broker) apitypes.Peer {
+	v := apitypes.Peer{
+		Name: b.Name, Type: "disc", Running: b.Running, PID: "0", NodeBasics: nodeBasics,
+		MemoryAlarm: strings.Contains(b.Alarm, "memory"), DiskAlarm: strings.Contains(b.Alarm, "disk"),
+	}
+	if b.Running {
+		v.Uptime = time.Since(b.Since).Milliseconds()
+	}
+	return v
+}
+
+// nodeView returns this broker's node, with details of its process, log and groups added.
+func (s *Server) nodeView(n *apitypes.Node) apitypes.Node {
+	v, log := *n, s.config.Source.Log()
+	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.config.Version
+	v.Running, v.Uptime = s.config.Source.Healthy() == nil, time.Since(n.Started).Milliseconds()
+	v.PID, v.Processors, v.Goroutines = strconv.Itoa(os.Getpid()), runtime.GOMAXPROCS(0), runtime.NumGoroutine()
+	v.SocketsUsed = s.config.Source.Totals(nil).Connections
+	log.Fsyncs = s.config.Metrics.Fsyncs()
+	v.Log, v.Groups = &log, views(s.groups(), func(g *apitypes.ClusterGroup) apitypes.Group { return g.Group })
+	return v
+}
+
+func newChurnView(t *figures.Totals, r *rate[figures.Totals]) apitypes.ChurnRates {
+	details := func(get func(*figures.Totals) uint64) apitypes.Details { return apitypes.Details{Rate: r.of(get)} }
+	return apitypes.ChurnRates{
+		ConnectionsOpened: t.ConnectionsOpened, ConnectionsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsOpened }),
+		ConnectionsClosed: t.ConnectionsClosed, ConnectionsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsClosed }),
+		ChannelsOpened: t.ChannelsOpened, ChannelsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsOpened }),
+		ChannelsClosed: t.ChannelsClosed, ChannelsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsClosed }),
+		QueuesDeclared: t.QueuesDeclared, QueuesDeclaredDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeclared }),
+		QueuesCreated: t.QueuesCreated, QueuesCreatedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesCreated }),
+		QueuesDeleted: t.QueuesDeleted, QueuesDeletedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeleted }),
+	}
+}

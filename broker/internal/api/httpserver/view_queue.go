@@ -1,0 +1,54 @@
+package httpserver
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// queueViewer returns a function that builds a queue's view with the requested history. If the
+// history would be too large for the given number of queues, queueViewer writes an error response
+// and returns false.
+func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) apitypes.Queue, ok bool) {
+	requested := windowsOf(r)
+	if queues*requested.numbers(s.rates.interval) > maxNumbers {
+		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
+		return nil, false
+	}
+	return func(q *apitypes.Queue) apitypes.Queue { return s.queueView(q, requested) }, true
+}
+
+// queueView adds rates, history and derived fields to a queue.
+func (s *Server) queueView(q *apitypes.Queue, w windows) apitypes.Queue {
+	v, r := *q, s.rates.queue(q, w)
+	v.Arguments, v.Effective = jsonTable(q.Arguments), jsonTable(q.Effective)
+	v.Messages = q.Ready + q.Unacked + q.Delayed
+	all, ready, unacked, delayed := r.messages(), r.ready(), r.unacked(), r.delayed()
+	v.MessagesDetails, v.ReadyDetails, v.UnackedDetails, v.DelayedDetails = &all, &ready, &unacked, &delayed
+	v.MessageStats, v.Attention = r.stats(&q.Counters), r.after.needs.names()
+	if !q.Oldest.IsZero() {
+		v.OldestAge = max(time.Since(q.Oldest), 0).Milliseconds()
+	}
+	v.QueueStorage = storageOf(&v)
+	v.Capacity = r.capacity(q)
+	v.Utilisation = v.Capacity
+	if len(q.Members) > 0 {
+		v.Leader = q.Node
+	}
+	return v
+}
+
+// messageMemory is the approximate memory overhead of a message, in bytes; see package queue.
+const messageMemory = 28
+
+// storageOf counts a queue's messages in memory and on disk. Exclusive, auto-delete and non-durable
+// queues keep their messages in memory.
+func storageOf(q *apitypes.Queue) *apitypes.QueueStorage {
+	overhead := q.Messages*messageMemory + q.ExtraMemory
+	if q.Durable && !q.Exclusive && !q.AutoDelete {
+		return &apitypes.QueueStorage{Memory: overhead, MessagesPersistent: q.Messages, BytesPersistent: q.Bytes}
+	}
+	return &apitypes.QueueStorage{Memory: overhead + q.Bytes, MessagesRAM: q.Messages, ReadyRAM: q.Ready, UnackedRAM: q.Unacked, BytesRAM: q.Bytes}
+}

@@ -1,0 +1,117 @@
+package operations
+
+import (
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (names []string, err error) {
+	table := amqp.Table(maps.Clone(headers))
+	more, _, err := queueargs.TakeKeys(table)
+	if err != nil {
+		return nil, err
+	}
+	s.topology(func(state *topology.State) {
+		queues, _ := state.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return table }, nil, more...)
+		for _, q := range amqp091.WithoutHiddenQueues(queues) {
+			names = append(names, q.Name)
+		}
+	})
+	slices.Sort(names)
+	return names, nil
+}
+
+func (s *Source) Totals(queues []apitypes.Queue) figures.Totals {
+	totals := figures.Totals{}
+	if !s.hasServer.Load() { // Don't check Life.Ready here: a broker that is stopping still reports its totals.
+		return totals
+	}
+	for i := range queues {
+		q := &queues[i]
+		totals.MessagesReady += q.Ready
+		totals.MessagesUnacked += q.Unacked
+		totals.MessagesDelayed += q.Delayed
+		totals.MessagesBytes += q.Bytes
+	}
+	totals.Queues = len(queues)
+	s.topology(func(state *topology.State) {
+		totals.Vhosts, totals.Exchanges, totals.Bindings = state.Count()
+	})
+	s.server.Count(&totals)
+	totals.QueuesCreated, totals.QueuesDeleted = s.Counters.QueuesCreated.Load(), s.Counters.QueuesDeleted.Load()
+	totals.Duplicates, totals.TooOld = s.Counters.Duplicates.Load(), s.Counters.TooOld.Load()
+	totals.Events, totals.Deaths = s.Counters.Events()
+	return totals
+}
+
+func (s *Source) VhostCounters() map[string]figures.Counters {
+	if !s.hasServer.Load() {
+		return nil
+	}
+	return s.server.VhostCounters()
+}
+
+func (s *Source) ClientCases(now time.Time) apitypes.ClientCases {
+	if !s.Life.Ready() {
+		return nil
+	}
+	cases := s.server.ClientCases(now)
+	cases[apitypes.ReasonUnroutable] = slices.DeleteFunc(cases[apitypes.ReasonUnroutable], s.isCured)
+	return cases
+}
+
+// isCured reports whether the exchange of unroutable messages is deleted, or routes their key by now.
+// If the key does not decide the route, only time can tell.
+func (s *Source) isCured(c apitypes.Case) bool {
+	return read(s, func(state *topology.State) bool {
+		queues, varies, err := state.RouteMessage(c.Vhost, []byte(*c.Exchange), topology.Message{Key: []byte(*c.RoutingKey)}, nil)
+		return err != nil || len(queues) > 0 && !varies
+	})
+}
+
+func (s *Source) Connections() []apitypes.Connection {
+	if !s.Life.Ready() {
+		return nil
+	}
+	return s.server.ListConnections()
+}
+
+func (s *Source) Channels() []apitypes.Channel {
+	if !s.Life.Ready() {
+		return nil
+	}
+	return s.server.ListChannels()
+}
+
+func (s *Source) Consumers() []apitypes.Consumer {
+	if !s.Life.Ready() {
+		return nil
+	}
+	return s.server.ListConsumers()
+}
+
+func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
+	if err := s.notServing(); err != nil {
+		return nil, err
+	}
+	if s.Clients() == apitypes.ClientsStopped {
+		return nil, errClientsStopped
+	}
+	return s.server.Connect(client, user), nil
+}
+
+func (s *Source) CloseConnection(name, reason string) error {
+	if !s.Life.Ready() || !s.server.CloseConnection(name, reason) {
+		return apitypes.ErrNotFound
+	}
+	return nil
+}

@@ -1,0 +1,216 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Groups queries all groups concurrently. It omits a group whose loop does not answer.
+func (s *Source) Groups() []apitypes.ClusterGroup {
+	if !s.isOpen.Load() {
+		return nil
+	}
+	copies := maps.Collect(s.QueueGroups.All())
+	answers := make(chan apitypes.ClusterGroup, len(copies)+1)
+	waiting := 0
+	ask := func(l *raftgroup.Loop, id entry.GroupID, node *replicate.Node) {
+		if l.Call(func() { answers <- s.describeGroup(id, l, node) }) {
+			waiting++
+		}
+	}
+	ask(s.Metadata.Loop(), entry.Topology, s.Metadata.Node())
+	for id, g := range copies {
+		if g.Node() != nil {
+			ask(g.Loop(), id, g.Node())
+		}
+	}
+	groups := make([]apitypes.ClusterGroup, 0, s.Layout.Groups()+1)
+	for id := range s.Layout.QueueGroups() {
+		if copies[id] == nil {
+			leader, term := s.Gateways.Get(id).Known()
+			groups = append(groups, s.withPlacement(apitypes.Group{ID: uint32(id), Role: apitypes.RoleNone, Leader: leader, Term: term}))
+		}
+	}
+	timeout := time.NewTimer(answerTime)
+	defer timeout.Stop()
+	for range waiting {
+		select {
+		case g := <-answers:
+			groups = append(groups, g)
+		case <-timeout.C:
+			return groups
+		}
+	}
+	return groups
+}
+
+// describeGroup is called on the group's loop.
+func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *replicate.Node) apitypes.ClusterGroup {
+	status := node.Status()
+	g := s.withPlacement(apitypes.Group{
+		ID: uint32(id), Role: status.Role.String(), Leader: s.Layout.Name(status.Leader),
+		Term: status.Term, Commit: status.Commit, Applied: status.Applied.Index, Last: status.Last.Index,
+	})
+	g.LastTerm, g.Floor, g.Latency = status.Last.Term, status.Floor, loop.Latency()
+	if status.Role == replicate.Leader {
+		for _, m := range node.Mirrors(nil) {
+			g.Mirrors = append(g.Mirrors, apitypes.Mirror{
+				Name: s.Layout.Name(m.ID), Match: m.Match, Lag: lag(m.Match, status.Last.Index), Heard: m.Heard, Behind: m.NeedsSnapshot,
+			})
+		}
+	} else {
+		g.Lag = lag(status.Last.Index, s.Membership.LeaderPosition(id).Index)
+	}
+	return g
+}
+
+// lag returns the number of entries by which an index is behind a target index, or 0 if it is ahead.
+func lag(index, target uint64) uint64 { return target - min(index, target) }
+
+// Cluster implements httpserver.Source.
+func (s *Source) Cluster() apitypes.Cluster {
+	v := apitypes.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum}
+	self := apitypes.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Alarms.Resources().Alarm}
+	v.Brokers = append(v.Brokers, self)
+	if !s.isOpen.Load() {
+		return v
+	}
+	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
+	s.topology(func(state *topology.State) {
+		v.QueuesRelocating, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
+	})
+	members := s.Metadata.Members()
+	if members != nil {
+		v.ID = members.Cluster
+	}
+	v.Brokers[0].Number, v.Brokers[0].State, v.Brokers[0].Leaves = memberOf(members, s.Name)
+	for _, p := range s.Membership.Peers() {
+		if p.Since.IsZero() {
+			p.Since = s.Started // The peer has been down since this broker started.
+		}
+		number, state, leaves := memberOf(members, p.Name)
+		v.Brokers = append(v.Brokers, apitypes.Broker{
+			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since, DataLost: p.Wiped, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
+		})
+	}
+	var promotions []elect.Promotion
+	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions()
+	for _, p := range slices.Backward(promotions) {
+		shown := apitypes.Promotion{
+			Group: uint32(p.Group), When: p.When, From: p.From, To: p.To, Term: p.Term,
+			Reason: p.Reason.String(), Clean: p.Clean, Leaderless: float64(p.Leaderless.Microseconds()) / 1000, Positions: []apitypes.Position{},
+		}
+		for _, at := range p.Positions {
+			shown.Positions = append(shown.Positions, apitypes.Position{
+				Broker: at.Broker, Term: at.Position.Term, Index: at.Position.Index, Promise: at.Fenced, Unfit: at.Unfit,
+			})
+		}
+		v.Promotions = append(v.Promotions, shown)
+	}
+	return v
+}
+
+// addressOf returns the backbone address of the named broker.
+func (s *Source) addressOf(name string) string {
+	if !s.isOpen.Load() {
+		return s.Addresses[name]
+	}
+	return s.Membership.Address(name)
+}
+
+// memberOf returns a broker's number, its membership state, and whether it will be removed.
+func memberOf(members *topology.Members, name string) (number uint64, state string, leaves bool) {
+	if members != nil {
+		for _, m := range members.Brokers {
+			if m.Name == name && m.State != topology.Removed {
+				return m.Number, string(m.State), m.Leaves
+			}
+		}
+	}
+	return 0, "", false
+}
+
+// A new leader refuses a transfer until the target has answered it once. So a refused transfer to a
+// reachable broker is repeated every transferPause, for up to transferPatience.
+const transferPause, transferPatience = 50 * time.Millisecond, 2 * time.Second
+
+// Transfer implements httpserver.Source. It works on every broker, because it sends the request to the
+// leader through the gateway.
+func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	w := s.Gateways.Get(entry.GroupID(group))
+	switch {
+	case w == nil:
+		return fmt.Errorf("%w: no group %d", apitypes.ErrNotFound, group)
+	case !slices.Contains(s.Layout.Names(), to):
+		return fmt.Errorf("%w: no broker %q; the brokers are %q", apitypes.ErrRefused, to, s.Layout.Names())
+	case len(s.Layout.BrokersOf(w.Group)) == 1:
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, gateway.ErrOneCopy)
+	case !s.Layout.HasCopy(to, w.Group):
+		return fmt.Errorf("%w: %s has no copy of group %d; the copies are on %s", apitypes.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
+	}
+	err := w.Transfer(ctx, to)
+	var refusal gateway.RemoteError
+	for deadline := time.Now().Add(transferPatience); errors.As(err, &refusal) && time.Now().Before(deadline); {
+		if !slices.Contains(s.Membership.Living(), to) || base.Sleep(ctx, transferPause) != nil {
+			break
+		}
+		err = w.Transfer(ctx, to)
+	}
+	switch {
+	case errors.As(err, &refusal):
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	case err != nil:
+		return fmt.Errorf("%s did not take over group %d in time (last known leader: %s): %w", to, group, w.Leader(), err)
+	}
+	return nil
+}
+
+// Replace implements httpserver.Source. It waits until the new broker has joined each of its groups,
+// except for groups that the local broker doesn't know. Replace does not wait for the data to be copied.
+func (s *Source) Replace(ctx context.Context, name string) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	if name == s.Name || !slices.Contains(s.Layout.Names(), name) {
+		return fmt.Errorf("%w: there is no other broker %q", apitypes.ErrNotFound, name)
+	}
+	c := s.Membership
+	id := c.Incarnation(name)
+	switch {
+	case id == 0:
+		return fmt.Errorf("%w: %s can't be reached: start it first, with an empty data directory", apitypes.ErrRefused, name)
+	case !cluster.IsReplacement(id) && c.Trusted(name):
+		return fmt.Errorf("%w: %s still has its data and is an active member", apitypes.ErrRefused, name)
+	case !cluster.IsReplacement(id):
+		return fmt.Errorf("%w: %s has data of its own, or has only just started", apitypes.ErrRefused, name)
+	}
+	for g, w := range s.Gateways.All() {
+		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
+			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", apitypes.ErrRefused, g, name)
+		}
+	}
+	c.Replace(name, id)
+	if err := c.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
+		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+var errClientsStopped = errors.New("an operator has stopped the broker's clients: run rabbitmqctl start_app")
+
+// Clients implements httpserver.Control. So do the other exported methods in this file.
+func (s *Source) Clients() apitypes.Clients {
+	s.clients.Lock()
+	defer s.clients.Unlock()
+	return cmp.Or(s.clients.state, apitypes.ClientsServed)
+}
+
+func (s *Source) Adjust(ctx context.Context, to apitypes.Settings) error {
+	if to.LogLevel != nil && s.SetLogLevel == nil {
+		return fmt.Errorf("%w: the program that embeds this broker owns its log", apitypes.ErrRefused)
+	}
+	if to.Clients != "" {
+		if err := s.setClients(to.Clients); err != nil {
+			return err
+		}
+	}
+	if to.MemoryLimit != nil {
+		s.Alarms.SetMemoryLimit(bytesOf(to.MemoryLimit))
+	}
+	if to.DiskFreeLimit != nil {
+		s.Alarms.SetDiskFreeLimit(bytesOf(to.DiskFreeLimit))
+	}
+	if to.LogLevel != nil {
+		s.SetLogLevel(*to.LogLevel)
+	}
+	return s.Alarms.CheckNow(ctx)
+}
+
+// bytesOf returns at least 1, because a memory limit of 0 would mean no limit. Scripts that set the
+// limit to 0 expect the opposite: they want to block all publishers.
+func bytesOf(size *apitypes.Size) int64 {
+	return int64(min(max(float64(size.Bytes)+size.OfMemory*float64(machine.Memory()), 1), 1<<60))
+}
+
+func (s *Source) setClients(state apitypes.Clients) error {
+	if !s.hasServer.Load() {
+		return errStarting
+	}
+	s.clients.Lock()
+	defer s.clients.Unlock()
+	if err := s.Listeners.SuspendAMQP(state != apitypes.ClientsServed); err != nil {
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	}
+	if s.clients.state = state; state == apitypes.ClientsStopped {
+		s.server.Disconnect("broker forced connection closure with reason 'shutdown'")
+	}
+	return nil
+}
+
+func (s *Source) Stop() error {
+	if s.OnStopRequest == nil {
+		return fmt.Errorf("%w: only the program that embeds this broker can stop it", apitypes.ErrRefused)
+	}
+	s.OnStopRequest()
+	return nil
+}
+
+func (s *Source) PurgeQueue(ctx context.Context, vhost, name string) error {
+	q, err := s.readable("", vhost, name)
+	if err == nil {
+		_, err = s.Metadata.PurgeQueue(ctx, q)
+	}
+	return err
+}
+
+func (s *Source) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) error {
+	q, err := s.readable("", vhost, name)
+	if err == nil {
+		_, err = s.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
+	}
+	var refusal *amqp.Error
+	if errors.As(err, &refusal) {
+		return fmt.Errorf("%w: %s", apitypes.ErrInvalid, refusal.Text)
+	}
+	return err
+}

@@ -1,0 +1,156 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Drain implements httpserver.Source. It returns once the change is committed. The method Groups shows
+// the progress of the drain.
+func (s *Source) Drain(ctx context.Context, name string) error {
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Drain(m, name, false) })
+}
+
+// Undrain implements httpserver.Source.
+func (s *Source) Undrain(ctx context.Context, name string) error {
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Undrain(m, name) })
+}
+
+// Remove implements httpserver.Source.
+func (s *Source) Remove(ctx context.Context, name string) error {
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+		if err := s.checkRemovalLoss(m, name); err != nil {
+			return nil, err
+		}
+		return cluster.Drain(m, name, true)
+	})
+}
+
+// Resize implements httpserver.Source.
+func (s *Source) Resize(ctx context.Context, copies, groups int) error {
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+		return cluster.Resize(m, copies, groups, s.reaches(m))
+	})
+}
+
+// Place implements httpserver.Source.
+func (s *Source) Place(ctx context.Context, group uint32, brokers []string) error {
+	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+		return cluster.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
+	})
+}
+
+// RelocateQueue implements httpserver.Source.
+func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group uint32) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
+	switch {
+	case q == nil:
+		return fmt.Errorf("%w: no queue %q in vhost %q", apitypes.ErrNotFound, name, vhost)
+	case q.Group >= entry.Volatile:
+		return fmt.Errorf("%w: queue %q is in the memory of one broker", apitypes.ErrRefused, name)
+	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
+		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, cluster.ErrNoGroup)
+	case q.Group == to:
+		return nil
+	case !q.Home().IsSettled():
+		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", apitypes.ErrRefused, name, q.Former, q.Group)
+	}
+	moved, err := s.Metadata.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
+	switch {
+	case errors.Is(err, metadata.ErrNotNow):
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	case err == nil && len(moved) == 0:
+		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", apitypes.ErrRefused, name)
+	}
+	return err
+}
+
+// OpenCluster implements httpserver.Source.
+func (s *Source) OpenCluster(ctx context.Context, o apitypes.Opening) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	ctx, cancel := s.Life.CallContext(ctx)
+	defer cancel()
+	if err := s.Member.Open(ctx, o, s.Listeners.Advertised(o.Backbone)); err != nil {
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	}
+	return nil
+}
+
+// reaches returns a function that reports whether the broker with a given number is reachable.
+func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
+	return func(number uint64) bool {
+		name := m.Member(number).Name
+		return name == s.Name || s.Membership.Trusted(name)
+	}
+}
+
+func (s *Source) changeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+	if err := s.notServing(); err != nil {
+		return err
+	}
+	ctx, cancel := s.Life.CallContext(ctx)
+	defer cancel()
+	var refusal error
+	err := s.Metadata.ChangeMembers(ctx, func(m *topology.Members) (next *topology.Members, err error) {
+		next, refusal = change(m)
+		return next, refusal
+	})
+	switch {
+	case errors.Is(refusal, cluster.ErrNoMember), errors.Is(refusal, cluster.ErrNoGroup):
+		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, refusal)
+	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("the brokers have not committed the change yet: %w", context.Cause(ctx))
+	}
+	return err
+}
+
+// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. Such a
+// removal loses each group that has a copy on that broker and lacks a majority: the group has no
+// leader, and only a leader can add new copies.
+func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
+	if name == s.Name || s.Membership.Trusted(name) {
+		return nil
+	}
+	var groups []entry.GroupID
+	for group := range s.Layout.QueueGroups() {
+		if s.Layout.HasCopy(name, group) && s.Membership.LacksMajority(group) {
+			groups = append(groups, group)
+		}
+	}
+	if len(groups) == 0 || !slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed }) {
+		return nil
+	}
+	var queues []string
+	s.topology(func(state *topology.State) {
+		for _, q := range state.AllQueues() {
+			if slices.Contains(groups, q.Group) {
+				queues = append(queues, fmt.Sprintf("%q in %q", q.Name, q.Vhost))
+			}
+		}
+	})
+	const shown = 10
+	would := "the queues " + strings.Join(queues[:min(len(queues), shown)], ", ")
+	switch {
+	case len(queues) == 0:
+		would = fmt.Sprintf("the groups %v, which have no queues yet", groups)
+	case len(queues) > shown:
+		would += fmt.Sprintf(" and %d more", len(queues)-shown)
+	}
+	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their copies are unreachable: start that broker, or other brokers that have copies", name, would)
+}

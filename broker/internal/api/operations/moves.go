@@ -1,0 +1,73 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// checkRunsMoves returns why the cluster can't run moves, or nil. Below the format level
+// topology.LinkLevel the error is ErrNotFound (HTTP 404). Brokers of older releases answer 404 too, so
+// clients can handle both cases with the same fallback.
+func (s *Source) checkRunsMoves() error {
+	if err := s.Opened(); err != nil {
+		return err
+	}
+	if s.Metadata.FormatLevel() < topology.LinkLevel {
+		return fmt.Errorf("%w: %w", apitypes.ErrNotFound, links.ErrOldBrokers)
+	}
+	return nil
+}
+
+// StartMove implements httpserver.Messages.
+func (s *Source) StartMove(ctx context.Context, name string, m backlog.Move) (apitypes.Move, error) {
+	if err := cmp.Or(s.checkRunsMoves(), s.checkMove(m)); err != nil {
+		return apitypes.Move{}, err
+	}
+	queue, last, err := s.Messages.Bounds(ctx, m)
+	if err != nil {
+		return apitypes.Move{}, messagesError(err)
+	}
+	if m.Until > 0 {
+		last = min(last, m.Until)
+	}
+	request := apitypes.MoveRequest{
+		Queue: m.From, To: m.To, Match: m.Match, After: strconv.FormatUint(uint64(m.After), 10), Until: strconv.FormatUint(uint64(last), 10),
+	}
+	for _, id := range m.IDs {
+		request.IDs = append(request.IDs, strconv.FormatUint(uint64(id), 10))
+	}
+	owner := cmp.Or(m.User, topology.Operator)
+	return links.StartMove(ctx, s.Metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
+}
+
+// Moves implements httpserver.Messages.
+func (s *Source) Moves(ctx context.Context, user string, fresh bool) (moves []apitypes.Move, err error) {
+	if err = s.checkRunsMoves(); err == nil && fresh {
+		err = s.Metadata.CatchUp(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.topology(func(state *topology.State) {
+		moves = slices.DeleteFunc(links.Moves(state), func(m apitypes.Move) bool {
+			return user != "" && state.CheckAccess(user, m.Vhost, topology.Read, topology.QueueKind, m.Queue) != nil
+		})
+	})
+	return moves, nil
+}
+
+// StopMove implements httpserver.Messages.
+func (s *Source) StopMove(ctx context.Context, vhost, name, user string) (apitypes.Move, error) {
+	if err := s.notServing(); err != nil {
+		return apitypes.Move{}, err
+	}
+	return links.StopMove(ctx, s.Metadata, vhost, name, cmp.Or(user, topology.Operator))
+}

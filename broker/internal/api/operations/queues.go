@@ -1,0 +1,320 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Queues returns the queues unsorted. Sorting under the topology's lock would block changes to the
+// topology, and also the publishers that wait behind those changes.
+func (s *Source) Queues() []apitypes.Queue {
+	records := read(s, (*topology.State).UnsortedQueues)
+	if s.Life.Ready() {
+		s.Counters.Totals.KeepOnly(records)
+	}
+	return s.describe(amqp091.WithoutHiddenQueues(records))
+}
+
+// LedQueues implements httpserver.Source.
+func (s *Source) LedQueues() []apitypes.Queue {
+	records := read(s, (*topology.State).UnsortedQueues)
+	leads := make(map[entry.GroupID]bool)
+	records = slices.DeleteFunc(amqp091.WithoutHiddenQueues(records), func(q *topology.Queue) bool {
+		if _, known := leads[q.Group]; !known {
+			leader, _ := s.home(q.Group)
+			leads[q.Group] = leader == s.Name
+		}
+		return !leads[q.Group]
+	})
+	queues := s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+		return s.ownCounts(id, ids, (*queuegroup.Group).CountSinceLead)
+	})
+	s.addPriorities(records, queues)
+	return queues
+}
+
+// addPriorities sets ReadyByPriority in queues that this broker leads. These counts are not part of
+// gateway.QueueCounts, because they take longer to read and no other broker needs them.
+func (s *Source) addPriorities(records []*topology.Queue, queues []apitypes.Queue) {
+	indexes := make(map[entry.GroupID][]int)
+	for i, q := range records {
+		if queues[i].Ready > 0 && (q.Type == "quorum" || q.Arguments["x-max-priority"] != nil) {
+			indexes[q.Group] = append(indexes[q.Group], i)
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
+	defer cancel()
+	for id, in := range indexes {
+		g := s.QueueGroups.Get(id)
+		if g == nil {
+			continue
+		}
+		counts, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() []map[uint8]uint64 {
+			counts := make([]map[uint8]uint64, len(in))
+			for i, index := range in {
+				counts[i] = g.ReadyByPriority(records[index].ID)
+			}
+			return counts
+		})
+		for i, ready := range counts {
+			queues[in[i]].ReadyByPriority = ready
+		}
+	}
+}
+
+// queueNames caches the sorted queue names for one version of the topology.
+type queueNames struct {
+	version uint64
+	list    []apitypes.QueueName
+}
+
+func (s *Source) QueueNames() []apitypes.QueueName {
+	if !s.isOpen.Load() {
+		return nil
+	}
+	version := s.Metadata.Version()
+	if known := s.names.Load(); known != nil && known.version == version {
+		return known.list
+	}
+	records := read(s, (*topology.State).UnsortedQueues)
+	records = amqp091.WithoutHiddenQueues(records)
+	names := &queueNames{version, make([]apitypes.QueueName, len(records))}
+	for i, q := range records {
+		names.list[i] = apitypes.QueueName{Vhost: q.Vhost, Name: q.Name}
+	}
+	slices.SortFunc(names.list, apitypes.QueueName.Compare)
+	s.names.Store(names)
+	return names.list
+}
+
+func (s *Source) Describe(names []apitypes.QueueName) []apitypes.Queue {
+	records := make([]*topology.Queue, 0, len(names))
+	s.topology(func(state *topology.State) {
+		for _, q := range names {
+			if record := state.Queue(q.Vhost, q.Name); record != nil {
+				records = append(records, record)
+			}
+		}
+	})
+	return s.describe(records)
+}
+
+func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {
+	var record *topology.Queue
+	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
+	if record == nil {
+		return apitypes.Queue{}, nil, apitypes.ErrNotFound
+	}
+	var consumers []apitypes.Consumer
+	if s.Life.Ready() {
+		consumers = s.server.ConsumersOf(record.ID)
+	}
+	return s.describe([]*topology.Queue{record})[0], consumers, nil
+}
+
+func (s *Source) Holders(vhost, name string) []apitypes.Holder {
+	var record *topology.Queue
+	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
+	if record == nil || !s.Life.Ready() {
+		return nil
+	}
+	return s.server.HoldersOf(record.ID)
+}
+
+// describe returns the queues with their counts. The running totals, such as the number of acks,
+// survive leader changes.
+func (s *Source) describe(records []*topology.Queue) []apitypes.Queue {
+	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+		counts, term := s.counts(id, ids, s.Membership.Living())
+		for i, q := range ids {
+			s.Counters.Totals.Record(q, queuegroup.Epoch(id, term, &counts[i]), &counts[i])
+		}
+		return counts, term
+	})
+}
+
+// describeWith is like describe, but gets the counts from the given function. It calls that function
+// once per group, concurrently.
+func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []apitypes.Queue {
+	if len(records) == 0 {
+		return nil // The broker may be starting.
+	}
+	queues := make([]apitypes.Queue, len(records))
+	byGroup := make(map[entry.GroupID][]int)
+	var owners map[string]string
+	for i, q := range records {
+		if q.Owner != "" && owners == nil && s.Life.Ready() {
+			owners = s.server.ConnectionNames()
+		}
+		byGroup[q.Group] = append(byGroup[q.Group], i)
+		queues[i] = apitypes.Queue{
+			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
+			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum, Group: uint32(q.Group), BrokenExchange: s.brokenExchange(q),
+		}
+		if applied := q.Policies(); applied != nil {
+			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
+			queues[i].OverflowByPolicy = q.OverflowByPolicy()
+		}
+		if q.Owner != "" { // A connection at another broker is shown by its id.
+			queues[i].Owner = &apitypes.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
+		}
+	}
+	living := s.Membership.Living()
+	var asking sync.WaitGroup
+	for id, indexes := range byGroup {
+		leader, members := s.home(id)
+		members = slices.Clone(members) // The group's queues share this copy.
+		state := stateOf(leader, members, living)
+		ids := make([]entry.QueueID, len(indexes))
+		for i, index := range indexes {
+			ids[i] = records[index].ID
+			q := &queues[index]
+			q.Node, q.State, q.Members = leader, state, members
+		}
+		asking.Go(func() {
+			counts, term := count(id, ids)
+			for i, c := range counts {
+				q := &queues[indexes[i]]
+				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
+				q.Consumers, q.Events, q.HeldKeys, q.GetsDeadLetters = c.Consumers, c.Events, c.HeldKeys, c.GetsDeadLetters
+				addMessages(q, &c)
+				q.Counters = figures.Counters{
+					Publish: c.Published, Confirm: c.Published, Deliver: c.Delivered, DeliverNoAck: c.DeliveredNoAck,
+					Redeliver: c.Redelivered, Get: c.Got, GetNoAck: c.GotNoAck, Ack: c.Acked,
+				}
+			}
+		})
+	}
+	asking.Wait()
+	s.addFormerGroupCounts(records, queues)
+	return queues
+}
+
+// addFormerGroupCounts handles queues that are being relocated. It adds the counts of the messages
+// that are still in their former groups.
+func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []apitypes.Queue) {
+	indexes := make(map[entry.GroupID][]int)
+	for i, q := range records {
+		if q.Former != 0 {
+			indexes[q.Former] = append(indexes[q.Former], i)
+		}
+	}
+	living := s.Membership.Living()
+	for id, in := range indexes {
+		ids := make([]entry.QueueID, len(in))
+		for i, index := range in {
+			ids[i] = records[index].ID
+		}
+		counts, _ := s.counts(id, ids, living)
+		for i, c := range counts {
+			addMessages(&queues[in[i]], &c)
+		}
+	}
+}
+
+// addMessages adds a group's message counts to q. It divides the bytes in proportion to the counts,
+// because the bytes of ready, unacked and delayed messages are not tracked separately.
+func addMessages(q *apitypes.Queue, c *gateway.QueueCounts) {
+	q.ExtraMemory += c.ExtraMemory
+	if all := c.Messages(); all > 0 {
+		bytesOf := func(messages uint64) uint64 { return uint64(float64(c.Bytes) * float64(messages) / float64(all)) }
+		q.Ready, q.BytesReady = q.Ready+c.Ready, q.BytesReady+bytesOf(c.Ready)
+		q.Unacked, q.BytesUnacked = q.Unacked+c.Unacked, q.BytesUnacked+bytesOf(c.Ready+c.Unacked)-bytesOf(c.Ready)
+		q.Delayed, q.Bytes = q.Delayed+c.Delayed, q.Bytes+c.Bytes
+	}
+	if c.Delayed > 0 {
+		due := time.Now().Add(c.DueIn).UnixMilli()
+		q.NextDue = min(cmp.Or(q.NextDue, due), due)
+	}
+	if at := time.Unix(0, c.Oldest); c.Oldest > 0 && (q.Oldest.IsZero() || at.Before(q.Oldest)) {
+		q.Oldest = at
+	}
+}
+
+// home returns a group's current or last known leader, and the brokers that have a copy.
+func (s *Source) home(id entry.GroupID) (leader string, members []string) {
+	members = s.Layout.BrokersOf(id)
+	if id >= entry.Volatile && len(members) > 0 {
+		return members[0], members
+	}
+	if w := s.Gateways.Get(id); w != nil {
+		leader = w.Leader()
+	}
+	return leader, members
+}
+
+// stateOf returns a queue's state in RabbitMQ's words. It checks the majority first, because a leader
+// without a majority confirms nothing.
+func stateOf(leader string, members, living []string) string {
+	alive := 0
+	for _, name := range members {
+		if slices.Contains(living, name) {
+			alive++
+		}
+	}
+	switch {
+	case len(members) > 1 && alive <= len(members)/2:
+		return "minority"
+	case slices.Contains(living, leader):
+		return "running"
+	}
+	return "down"
+}
+
+// counts asks the group's leader for the counts of queues, and also returns the leader's
+// term. The term is 0 if no leader answered, or if the term changed during the call.
+func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
+	leader, _ := s.home(id)
+	w := s.Gateways.Get(id)
+	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
+		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
+	}
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
+	defer cancel()
+	_, term = w.Known()
+	counts, err := w.CountNow(ctx, ids)
+	if err != nil {
+		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
+	}
+	if _, after := w.Known(); after != term {
+		term = 0
+	}
+	return counts, term
+}
+
+// ownCounts is like counts, but reads this broker's copy. A mirror knows how many messages there
+// are, but not which are unacked. If this broker has no copy, all counts are zero.
+func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
+	type reading struct {
+		counts []gateway.QueueCounts
+		term   uint64
+	}
+	var own reading
+	if g := s.QueueGroups.Get(id); g != nil {
+		ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
+		defer cancel()
+		own, _ = raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
+			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}
+			for i, q := range ids {
+				r.counts[i] = count(g, q)
+			}
+			return r
+		})
+	}
+	if own.counts == nil {
+		return make([]gateway.QueueCounts, len(ids)), 0
+	}
+	return own.counts, own.term
+}

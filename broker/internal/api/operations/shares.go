@@ -1,0 +1,120 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ClusterWithShares implements httpserver.Source. It queries the leaders of all groups concurrently.
+func (s *Source) ClusterWithShares() apitypes.Cluster {
+	v := s.Cluster()
+	if !s.isOpen.Load() {
+		return v
+	}
+	members := s.Layout.Members()
+	reaches := s.Membership.Reaches
+	then, steps := cluster.PredictBalanced(members, reaches)
+	v.RebalancesLeft = steps
+	leaders, needed := s.needed(len(members.Groups))
+	for i := range members.Brokers {
+		b := &members.Brokers[i]
+		at := slices.IndexFunc(v.Brokers, func(shown apitypes.Broker) bool { return shown.Name == b.Name })
+		if at < 0 || b.State == topology.Removed {
+			continue
+		}
+		share := &v.Brokers[at]
+		share.Copies, share.CopiesAhead, share.MayStop = copiesOn(members, b.Number), copiesOn(then, b.Number), true
+		for g, p := range members.Groups {
+			if leaders[g] == b.Name {
+				share.Leads++
+			}
+			if slices.Contains(needed[g], b.Name) || needed[g] == nil && slices.Contains(p.Copies(), b.Number) {
+				share.MayStop = false
+			}
+		}
+	}
+	return v
+}
+
+// needed returns each group's leader, and for each group the brokers that must keep running. A group's
+// list is nil if its leader did not answer.
+func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
+	leaders, needed = make([]string, groups), make([][]string, groups)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
+	defer cancel()
+	living := s.Membership.Living()
+	var asking sync.WaitGroup
+	for g := range groups {
+		w := s.Gateways.Get(entry.GroupID(g))
+		if w == nil {
+			continue
+		}
+		leaders[g], _ = w.Known()
+		if !slices.Contains(living, leaders[g]) {
+			continue
+		}
+		asking.Go(func() {
+			ids, err := w.Needed(ctx)
+			if err != nil {
+				return
+			}
+			needed[g] = []string{leaders[g]}
+			for _, id := range ids {
+				needed[g] = append(needed[g], s.Layout.Name(id))
+			}
+		})
+	}
+	asking.Wait()
+	return leaders, needed
+}
+
+// copiesOn counts the queue groups that a broker has a copy of. While a group is being rebalanced,
+// its copies are counted on the brokers that had them before the rebalance.
+func copiesOn(m *topology.Members, number uint64) (copies int) {
+	for _, p := range m.Groups[1:] {
+		has := p.Brokers
+		if len(p.Before) > 0 {
+			has = p.Before
+		}
+		if slices.Contains(has, number) {
+			copies++
+		}
+	}
+	return copies
+}
+
+// withPlacement adds the group's members, and the brokers that are gaining or losing a copy.
+func (s *Source) withPlacement(group apitypes.Group) apitypes.ClusterGroup {
+	id, members := entry.GroupID(group.ID), s.Layout.Members()
+	brokers := s.Layout.BrokersOf(id)
+	g := apitypes.ClusterGroup{Group: group, Kind: "queues", Preferred: brokers[0], Members: brokers}
+	if id == entry.Topology {
+		g.Kind = "topology"
+	}
+	if int(id) >= len(members.Groups) {
+		return g
+	}
+	p, change := members.Groups[id], apitypes.Rebalance{From: []string{}, To: []string{}}
+	g.Fixed = p.Fixed
+	if len(p.Before) == 0 {
+		return g
+	}
+	for _, number := range p.Copies() {
+		switch name := members.Member(number).Name; {
+		case !slices.Contains(p.Brokers, number):
+			change.From = append(change.From, name)
+		case !slices.Contains(p.Before, number):
+			change.To = append(change.To, name)
+		}
+	}
+	if len(change.From)+len(change.To) > 0 {
+		g.Rebalance = &change
+	}
+	return g
+}

@@ -1,0 +1,203 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If
+// the broker is in trouble, the web page must show the trouble rather than hang.
+const answerTime = time.Second
+
+// Config holds the data that is available before the broker's components start.
+type Config struct {
+	Name, Data string
+	// AckQuorum is the default ack quorum of queues.
+	AckQuorum string
+	// Addresses holds the backbone addresses of the cluster's brokers, by name.
+	Addresses map[string]string
+	Started   time.Time
+	// MaxConnections limits client connections; 0 means no limit.
+	MaxConnections int
+	Life           *lifecycle.State
+	Listeners      *listeners.Set
+	Alarms         *alarms.Monitor
+	Store          *log.Log
+	// These two are described in broker.Config. They may be nil.
+	OnStopRequest func()
+	SetLogLevel   func(slog.Level)
+}
+
+// Components holds the parts of a broker that the HTTP API uses.
+type Components struct {
+	Layout      *cluster.Layout
+	Gateways    *base.Table[entry.GroupID, *gateway.Client]
+	QueueGroups *base.Table[entry.GroupID, *queuegroup.Group]
+	Metadata    *metadata.Store
+	// Membership tracks the other brokers.
+	Membership *cluster.Cluster
+	Member     *membership.Member
+	Counters   *queuegroup.Counters
+	Backups    *backups.Store
+	// Definitions imports definitions.
+	Definitions *definitions.Store
+	Messages    *backlog.Store
+	Links       *links.Engine
+	Migrations  *migration.Service
+}
+
+// Source implements httpserver.Source and httpserver.Authenticator. The broker serves HTTP while it is still
+// starting. So methods must not use Components before Open is called, and must not use s.server
+// before Serve is called.
+type Source struct {
+	Config
+	Components
+	isOpen    atomic.Bool
+	hasServer atomic.Bool
+	names     atomic.Pointer[queueNames]
+	server    *amqp091.Server
+	clients   struct {
+		sync.Mutex
+		state apitypes.Clients // "" until an operator changes it
+	}
+}
+
+// New returns a source without components.
+func New(config Config) *Source { return &Source{Config: config} }
+
+// Open gives the source its components. The components' loops must already be running.
+func (s *Source) Open(c Components) {
+	s.Components = c
+	s.isOpen.Store(true)
+}
+
+// Serve gives the AMQP server to the source. It is called before the broker is ready.
+func (s *Source) Serve(server *amqp091.Server) {
+	s.server = server
+	s.hasServer.Store(true)
+}
+
+// Opened implements httpserver.Authenticator.
+func (s *Source) Opened() error {
+	if !s.isOpen.Load() {
+		return fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.Life.Readiness(), errStarting))
+	}
+	return nil
+}
+
+// Authenticate implements httpserver.Authenticator.
+func (s *Source) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
+	if err := s.Opened(); err != nil {
+		return err
+	}
+	err := s.Metadata.Authenticate(ctx, user, password, remote)
+	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
+		return fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.notServing(), err))
+	}
+	return err
+}
+
+var errStarting = errors.New("the broker is starting or stopping")
+
+// notServing returns why the broker does not serve clients, or nil if it does.
+func (s *Source) notServing() error {
+	if s.Life.Ready() {
+		return nil
+	}
+	return cmp.Or(s.Life.Readiness(), errStarting)
+}
+
+// Healthy implements httpserver.Source, as do the methods below and those in the package's other files.
+func (s *Source) Healthy() error { return s.Life.Failure() }
+
+func (s *Source) Ready() error {
+	if err := s.Healthy(); err != nil {
+		return err
+	}
+	if s.Clients() == apitypes.ClientsStopped {
+		return errClientsStopped
+	}
+	return s.Life.Readiness()
+}
+
+func (s *Source) Node() apitypes.Node {
+	r := s.Alarms.Resources()
+	node := apitypes.Node{
+		Name: s.Name, Started: s.Started, DataDirectory: s.Data, Listeners: s.Listeners.Describe(s.Name),
+		MemoryUsed: r.MemoryUsed, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
+		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
+		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
+	}
+	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
+		node.FilesUsed = len(open)
+	}
+	node.FilesTotal = int(machine.FileLimit())
+	return node
+}
+
+func (s *Source) Log() apitypes.Log {
+	stats := s.Store.Stats()
+	return apitypes.Log{
+		DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions,
+	}
+}
+
+func (s *Source) topology(f func(*topology.State)) {
+	if s.isOpen.Load() {
+		s.Metadata.View(f)
+	}
+}
+
+// read calls get on the topology and returns the result. It returns the zero value while the broker
+// starts.
+func read[T any](s *Source, get func(*topology.State) T) (result T) {
+	s.topology(func(state *topology.State) { result = get(state) })
+	return result
+}
+
+func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {
+	s.topology(func(state *topology.State) {
+		for _, v := range state.Vhosts() {
+			for _, x := range state.Exchanges(v.Name) {
+				shown := apitypes.Exchange{Vhost: x.Vhost, Name: x.Name, Type: x.Kind, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments}
+				if applied := state.ExchangePolicies(x.Vhost, x.Name); applied != nil {
+					shown.Policy = apitypes.OrNull(applied.Policy)
+				}
+				exchanges = append(exchanges, shown)
+			}
+		}
+	})
+	if s.Life.Ready() {
+		s.server.CountExchanges(exchanges)
+	}
+	return exchanges
+}

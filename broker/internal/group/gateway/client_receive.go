@@ -1,0 +1,159 @@
+package gateway
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// Receive handles a message from a broker. It ignores messages unless they come from the current
+// term's leader.
+func (c *Client) Receive(from string, m *Message) {
+	c.mu.Lock()
+	if m.Term != c.mu.term || from != c.mu.leader || c.mu.err != nil {
+		c.mu.Unlock()
+		return
+	}
+	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
+		// The leader sent this message before it got the latest MsgHello, and will take back any
+		// deliveries in the message. Example: the answer to a MsgGet is in flight while the Client sends a
+		// new MsgHello and repeats the call, so the leader answers twice. If the Client accepted the first
+		// answer and ended the call, the delivery in the second answer would reach no AMQP client.
+		//
+		// Results of submissions remain valid. Dropping them would delay their confirms until the session
+		// has resumed.
+		c.mu.Unlock()
+		c.takeResults(m.Term, m.Results)
+		return
+	}
+	switch m.Kind {
+	case MsgHello:
+		if c.mu.state != disconnected { // If the link has broken, ignore the answer: a new MsgHello follows.
+			c.mu.state = greeting
+			if m.greeting() == c.mu.greetings {
+				// Set the timeout so that the next answer may be as slow as this answer was.
+				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
+			}
+		}
+		c.accepted.Broadcast()
+		c.mu.Unlock()
+	case MsgNotLeader:
+		c.disconnect()
+		c.mu.Unlock()
+	case MsgReassigned:
+		c.reassigned(m)
+		c.mu.Unlock()
+	case MsgResumed:
+		news := !c.mu.ownerships.known(c.mu.epoch)
+		c.mu.ownerships.finish(c.mu.epoch)
+		c.mu.Unlock()
+		if news {
+			c.OnOwnership()
+		}
+	case MsgReply:
+		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
+			f.Precedence = m.Consumer.Precedence
+		}
+		w := c.answered(m)
+		c.mu.Unlock()
+		if w != nil {
+			w.answer(m)
+		}
+	case MsgDeliver:
+		c.deliver(m)
+		c.takeResults(m.Term, m.Results)
+	case MsgCancelled:
+		f := c.mu.consumers.all[m.Consumer.ID]
+		c.mu.consumers.remove(m.Consumer.ID)
+		c.mu.Unlock()
+		if f != nil {
+			f.to.Cancelled(m.Consumer.ID)
+		}
+	case MsgResults:
+		c.mu.Unlock()
+		c.takeResults(m.Term, m.Results)
+	default:
+		c.mu.Unlock()
+	}
+}
+
+func (c *Client) takeResults(term uint64, results []Result) {
+	for _, r := range results {
+		c.completed(term, r.Seq, r.outcome(c.Group))
+	}
+}
+
+// answered removes and returns the call that m answers. It returns nil if that call was
+// withdrawn. REQUIRES: mu held.
+func (c *Client) answered(m *Message) *call {
+	w := c.mu.calls.all[m.Call]
+	c.mu.calls.remove(m.Call)
+	if w != nil && w.message.Kind == MsgGet {
+		// Record the delivery under the same lock, so that resuming the session can't miss the delivery.
+		m.epoch = c.mu.epoch
+		for i := range m.Deliveries {
+			c.delivered(&m.Deliveries[i], true)
+		}
+	}
+	return w
+}
+
+// deliver passes deliveries to their connections. Adjacent deliveries for the same connection are
+// passed as one batch. REQUIRES: mu held. deliver unlocks mu.
+func (c *Client) deliver(m *Message) {
+	type part struct {
+		to         *Receiver
+		start, end int
+	}
+	var parts []part
+	c.keepBodies(m)
+	for i := range m.Deliveries {
+		d := &m.Deliveries[i]
+		f := c.mu.consumers.all[d.Consumer]
+		if f == nil {
+			parts = append(parts, part{nil, i, i + 1})
+			continue // The delivery's channel is closed by now.
+		}
+		c.delivered(d, false)
+		if f.NoAck {
+			f.unwritten.Add(d.Message)
+		}
+		f.uncredited++
+		if n := len(parts); n > 0 && parts[n-1].to == f.to {
+			parts[n-1].end = i + 1
+		} else {
+			parts = append(parts, part{f.to, i, i + 1})
+		}
+	}
+	epoch := c.mu.epoch
+	c.mu.Unlock()
+	for _, p := range parts {
+		if p.to != nil {
+			p.to.Deliver(m.Deliveries[p.start:p.end], epoch)
+		}
+	}
+}
+
+// keepBodies keeps the bodies that came with deliveries. REQUIRES: mu held.
+func (c *Client) keepBodies(m *Message) {
+	if len(m.Bodies) > 0 && m.Term == c.mu.term {
+		c.mu.inlineBodies.put(m)
+		c.hasBodies.Store(true)
+	}
+}
+
+// TakeBody returns a body that came with a delivery. A body can be taken once for each delivery that
+// carried it.
+func (c *Client) TakeBody(ref entry.Ref) ([]byte, bool) {
+	if !c.hasBodies.Load() {
+		return nil, false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	body, ok := c.mu.inlineBodies.take(ref)
+	c.hasBodies.Store(len(c.mu.inlineBodies.bodies) > 0)
+	return body, ok
+}
+
+// HasBody reports whether TakeBody would return a body.
+func (c *Client) HasBody(ref entry.Ref) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.inlineBodies.bodies[ref] != nil
+}

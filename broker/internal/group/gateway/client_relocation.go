@@ -1,0 +1,59 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Adopt returns the ops that make another group take over queues. It also returns the queues that
+// this group doesn't have, or that would make the ops too large. The argument number is a random value
+// that the other group stores with each of the queues: see queue.Machine.AppendAdopt.
+func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
+	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
+	ops, missing = m.adoption()
+	return ops, missing, err
+}
+
+// Expiries returns the remaining lifetime of each message: 0 if the message doesn't expire,
+// otherwise 1 plus the remaining milliseconds. It also returns each message's retry state.
+func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, []queue.RetryState, error) {
+	m, err := c.callAndWait(ctx, NewExpiries(q, ranges))
+	if err != nil {
+		return nil, nil, err
+	}
+	return m.expiries(int(entry.Count(ranges)))
+}
+
+// RelocationPriority is the priority of the consumer that carries a queue's messages to its new group.
+// Client consumers rank higher.
+const RelocationPriority = queue.RelocationPriority
+
+// DetachClients stops this group's deliveries to the client consumers of a relocated queue. It is
+// needed because a connection may be slow to attach its consumers to the new group.
+func (c *Client) DetachClients(ctx context.Context, q entry.QueueID) error {
+	_, err := c.callAndWait(ctx, NewDetachClients(q))
+	return err
+}
+
+// AwaitDeadLetters waits until a queue's currently pending dead letters are published.
+func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
+	_, err := c.callAndWait(ctx, NewAwaitDeadLetters(q))
+	return err
+}
+
+// Leave is like Detach, for a consumer that follows its queue to another group. If the queue has a
+// single active consumer, this group does not make another consumer the active one.
+func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, true, done) }
+
+// Precedence returns a consumer's rank, so that it can keep that rank in its queue's new group: see
+// queue.Consumer.
+func (c *Client) Precedence(id queue.ConsumerID) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f := c.mu.consumers.all[id]; f != nil {
+		return f.Precedence
+	}
+	return 0
+}

@@ -1,0 +1,29 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// NewDemand asks whether a queue's consumers wait for messages: see queue.Dispatcher.HasDemand. The
+// leader holds the reply back while the answer equals the argument known. This request needs the
+// format level topology.LinkLevel.
+func NewDemand(q entry.QueueID, known bool) *Message {
+	return &Message{Kind: MsgDemand, Queue: q, n: flagBits(known)}
+}
+
+// NewDemandReply answers a MsgDemand.
+func NewDemandReply(demand bool) *Message { return &Message{Kind: MsgReply, n: flagBits(demand)} }
+
+// Demand reads a MsgDemand or its reply.
+func (m *Message) Demand() bool { return m.flag(0) }
+
+// AwaitDemand waits until a queue's demand differs from the argument known, and returns the demand.
+// After a long wait it may also return an unchanged demand.
+//
+// Errors: queue.ErrNoQueue, also if the queue has left for another group; ctx.Err().
+func (c *Client) AwaitDemand(ctx context.Context, q entry.QueueID, known bool) (bool, error) {
+	m, err := c.callAndWait(ctx, NewDemand(q, known))
+	return m.Demand(), err
+}

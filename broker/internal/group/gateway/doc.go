@@ -1,0 +1,114 @@
+// Package gateway carries requests from a broker's connections to the leader of a replicated group,
+// and carries the answers back. It implements both ends:
+//
+//	connections ─→ Client ──── Messages ────→ Server ─→ raft log, Handler
+//	 (amqp091)  one per broker  over the       one per group, (queuegroup)
+//	               and group       backbone       on its leader
+//
+// A Client keeps a copy of the state that the leader holds only in memory: submissions without a
+// result, consumers, and each channel's unacked messages. It sends that state to each new leader.
+// AMQP clients therefore see the loss of a leader or a link only as a delay: no publish is lost or
+// enqueued twice, and no consumer gets a message twice. Each submission carries a session id and a
+// sequence number, so the state machine can ignore duplicates. A session is one run of a broker's
+// process.
+//
+// The Server has a Session for the Client of each broker, including the leader's own broker. The
+// Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
+// Handler, which is a queuegroup.Group. The topology group has no consumers and uses NoHandler.
+//
+// A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
+// Brokers use the same struct for cluster messages that concern no group.
+//
+// A submission takes the same path whether the leader is local or remote. Client.Submit keeps the
+// Submission and sends a MsgSubmit. Session.submit turns that message into a raftgroup.Submission,
+// and Session.report passes the outcome back to Client.completed.
+//
+// # Guide to the files
+//
+// On the client's broker:
+//
+//	a publish or an ack is submitted                client_submit.go: Client.Submit
+//	acks wait for each other                        client_acks.go: Client.hold
+//	a request is sent, and waits for its answer     client_calls.go: Client.Call
+//	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
+//	a channel is closed                             client_consumers.go: Client.CloseChannel
+//	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
+//	deliveries, results and answers arrive          client_receive.go: Client.Receive
+//	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
+//	an in-memory group is lost with its broker      client_gone.go: Client.GiveUp
+//	deliveries are checked after a pause            ownership.go: Client.OwnershipOf
+//
+// On the leader:
+//
+//	a Client opens a session, or resumes one        server.go: Server.greeted
+//	a session's message is served                   session.go: Session.serve
+//	a link breaks, or a broker is lost              server.go: Server.LinkBroken, BrokerLost
+//	a session has not resumed in time               server.go: Server.AfterRound
+//	a new leader waits before it delivers           recovery.go: Server.Recovering
+//	a session claims reassigned messages            session.go: Session.isClaim, finishResume
+//
+// # Messages
+//
+// All messages about a group carry the fields Group and Term. The receiver ignores messages from other
+// terms. A call (a request that expects an answer) carries a number in Message.Call. The single answer
+// is a MsgReply with the same number. Each kind of message is documented at its constructor. Some
+// values have no exported field in Message. Each kind of message has reader methods that return those
+// values. These files have the constructors and readers:
+//
+//	a session's start, submissions, deliveries and credit   message_session.go
+//	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go
+//	bodies and backlogs from another broker's copy          message_bodies.go
+//	progress, status and incarnations of brokers            message_cluster.go
+//
+// testdata/messages.txt records the encoding of each message.
+//
+// # The leader is lost
+//
+//  1. The Client hears of a new leader (SetLeader) and sends MsgHello.
+//  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgUnacked
+//     and MsgLimit for each channel, MsgSubmit for each submission without a result (oldest
+//     first), the unanswered MsgDeadLetter calls, MsgResumed, and the other calls that have no answer yet.
+//  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
+//     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to
+//     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
+//     for a previous leader that fell silent. There may also be brokers that the Server's broker has
+//     not reached since it started. The Server waits for those too, as long as any session that is
+//     recorded in the log has not resumed.
+//  4. The Handler marks the messages of the missing sessions as redelivered. Delivery begins.
+//
+// An earlier leader may have dismissed a session, that is, ended it and requeued its messages. The
+// session may still report those messages as its own (a claim), although other consumers have
+// received them since. The Server examines that session's claims last, after the resent submissions
+// of all other sessions are applied.
+//
+// # A link is broken
+//
+//  1. Both brokers are alive. The Server suspends the session: its consumers get nothing and
+//     keep their unacked messages. Other sessions are not affected.
+//  2. When the link is restored, the Client sends MsgHello and resumes as above. If it hasn't done so
+//     after remindAfter, the Server asks it to.
+//  3. A delivery that the Client has neither reported as unacked nor settled was lost in
+//     transit. It is delivered again to the same consumer, in order and
+//     not marked as redelivered.
+//  4. A session that does not resume within SuspendTimeout is dismissed: its messages are
+//     requeued. A session is also dismissed if its broker opens a different session, or if
+//     its broker is lost and the leader has committed an entry since the loss.
+//
+// # The process was paused
+//
+// A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than pause.Threshold may
+// hold deliveries that have since gone to other consumers. The broker's clock may not show the
+// pause, so the broker also assumes a pause when its links to all other brokers break at once.
+//
+//  1. pause.Detector detects the pause and raises its epoch. Connections hold back deliveries that
+//     they received in an earlier epoch and have not yet written to their sockets.
+//  2. The Client asks whether its session has survived (client_pause.go). If not, the Client
+//     resumes, and reports the pause in MsgResumed.
+//  3. When a Client reports a pause, the Server commits an entry to prove that it still leads. Then it
+//     sends MsgReassigned for messages that the channels no longer own, followed by MsgResumed.
+//  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
+//     owned deliveries and drop the rest.
+//
+// A leader that was paused also proposes an entry, and delivers nothing until the entry is committed
+// (raftgroup.Loop). Data already written to a socket can't be recalled.
+package gateway

@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	// MaxInlineBytes bounds the bodies in one MsgDeliver. Bodies are sent inline if the Client's
+	// broker has no copy of the group, the leader has the bodies in memory, and the link has room.
+	// Other bodies are fetched before they are written to the consumer's socket.
+	MaxInlineBytes = 1 << 20
+	// maxKeptInline bounds the bytes of the bodies that a Client keeps until they are written to the
+	// consumers, in case consumers stop reading. Dropped bodies are fetched when needed.
+	maxKeptInline = 16 << 20
+	// inlineOverhead is the approximate memory overhead per kept body.
+	inlineOverhead = 256
+)
+
+// UpcomingBodies lists the bodies that a connection will write next, roughly in order. The list is
+// used to read ahead when bodies are fetched from another broker.
+type UpcomingBodies interface {
+	Len() int
+	// At returns the location of the i-th body, or false if that delivery has none.
+	At(i int) (entry.GroupID, entry.Ref, bool)
+}
+
+// inlineBodies holds the bodies that came with deliveries and are not written yet. The bodies from
+// one Message share its memory, so they are dropped together, oldest Message first.
+type inlineBodies struct {
+	bodies   map[entry.Ref]*inlineBody
+	messages []*inlineMessage
+	bytes    int
+}
+
+type inlineBody struct {
+	from *inlineMessage
+	body []byte
+	// deliveries counts the pending deliveries of this body: a message may be in several queues.
+	deliveries int
+}
+
+// inlineMessage tracks the bodies that came in one Message.
+type inlineMessage struct {
+	refs  []entry.Ref
+	bytes int
+	kept  int // the number of bodies that are not written yet
+}
+
+// put keeps the bodies of a message.
+func (b *inlineBodies) put(m *Message) {
+	from := &inlineMessage{}
+	for i, body := range m.Bodies {
+		if len(body) == 0 {
+			continue
+		}
+		ref := m.Deliveries[i].Ref
+		if known := b.bodies[ref]; known != nil {
+			known.deliveries++
+			continue
+		}
+		if b.bodies == nil {
+			b.bodies = make(map[entry.Ref]*inlineBody)
+		}
+		b.bodies[ref] = &inlineBody{from, body, 1}
+		from.refs = append(from.refs, ref)
+		from.bytes += len(body) + inlineOverhead
+		from.kept++
+	}
+	if from.kept == 0 {
+		return
+	}
+	if len(b.messages) > 2*len(b.bodies)+16 { // Without this cleanup, a body that is never taken would keep all later entries in the slice.
+		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
+	}
+	b.messages = append(b.messages, from)
+	b.bytes += from.bytes
+	for b.bytes > maxKeptInline && len(b.messages) > 1 {
+		b.drop(b.messages[0])
+	}
+	b.trim()
+}
+
+// take returns a body. It succeeds once for each delivery that carried the body.
+func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
+	known := b.bodies[ref]
+	if known == nil {
+		return nil, false
+	}
+	if known.deliveries--; known.deliveries == 0 {
+		delete(b.bodies, ref)
+		if known.from.kept--; known.from.kept == 0 {
+			b.drop(known.from)
+			b.trim()
+		}
+	}
+	return known.body, true
+}
+
+// drop forgets the remaining bodies of m.
+func (b *inlineBodies) drop(m *inlineMessage) {
+	for _, ref := range m.refs {
+		if known := b.bodies[ref]; known != nil && known.from == m {
+			delete(b.bodies, ref)
+		}
+	}
+	b.bytes -= m.bytes
+	*m = inlineMessage{}
+	if len(b.messages) > 0 && b.messages[0] == m {
+		b.messages = b.messages[1:]
+	}
+}
+
+// trim removes leading messages that have no bodies left.
+func (b *inlineBodies) trim() {
+	for len(b.messages) > 0 && b.messages[0].kept == 0 {
+		b.messages[0] = nil
+		b.messages = b.messages[1:]
+	}
+	if len(b.messages) == 0 {
+		b.messages = nil
+	}
+}
+
+func (b *inlineBodies) clear() { *b = inlineBodies{} }

@@ -1,0 +1,137 @@
+package gateway
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Ownership says whether a channel still owns a delivery after a pause of this broker's process
+// (SIGSTOP, for example). During the pause, the leader may have given the message to another consumer.
+type Ownership uint8
+
+const (
+	Unknown    Ownership = iota // the leader has not answered yet
+	Owned                       // the channel still has the message
+	Reassigned                  // another channel has the message, or the message is back in its queue
+)
+
+// OwnershipKey identifies a channel's unacked messages from one queue.
+type OwnershipKey struct {
+	Channel queue.ChannelID
+	Queue   entry.QueueID
+}
+
+// OwnershipOf reports whether a channel still owns a delivery that is not yet written to the socket.
+// Each pause starts a new epoch of Config.Pause. The argument arrived is the epoch in which the
+// delivery arrived. The argument now is the current epoch, which is later.
+func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.ownerships.of(key, message, arrived, now)
+}
+
+// maxRefusals is the number of epochs for which the leader's refusals of claims are kept. A delivery
+// can wait through several pauses if its AMQP client doesn't read from the socket.
+const maxRefusals = 16
+
+// ownerships records the claims that a leader refused. After a pause, the Client resumes its session
+// and claims its channels' unacked messages. Each pause starts a new epoch.
+type ownerships struct {
+	epoch uint32 // the latest epoch for which a leader has answered all claims
+	// partial holds the refusals received since o.epoch last changed. It includes refusals from epochs
+	// in which the leader did not answer all claims. Each refusal keeps its own epoch. Example: the
+	// Client claims messages 1 and 2 in epoch 1. The leader refuses message 1, and then the broker is
+	// paused again. In epoch 2 the Client claims only message 2. Message 1 may have been delivered again
+	// in between, and the refusal from epoch 1 must not apply to that delivery.
+	partial  []refusals
+	finished []refusals // in ascending order of epoch
+}
+
+// refusals holds the claims that a leader refused in one epoch.
+type refusals struct {
+	epoch    uint32
+	messages map[OwnershipKey]*idset.Set
+}
+
+func (o *ownerships) known(epoch uint32) bool { return o.epoch >= epoch }
+
+// refuse records that a leader refused a channel's claim to messages in an epoch.
+func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32) {
+	n := len(o.partial)
+	if n == 0 || o.partial[n-1].epoch != epoch {
+		o.partial = append(o.partial, refusals{epoch, make(map[OwnershipKey]*idset.Set)})
+		n++
+	}
+	messages := o.partial[n-1].messages
+	s := messages[key]
+	if s == nil {
+		s = &idset.Set{}
+		messages[key] = s
+	}
+	for _, r := range ranges {
+		s.AddRange(r)
+	}
+}
+
+// finish records that a leader has answered all claims of an epoch.
+func (o *ownerships) finish(epoch uint32) {
+	partial := o.partial
+	if o.partial = nil; o.known(epoch) {
+		return // The ownership of earlier deliveries is already known.
+	}
+	o.epoch = epoch
+	o.finished = append(o.finished, partial...)
+	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
+}
+
+// of returns the ownership of a delivery from an earlier epoch.
+func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
+	if !o.known(now) {
+		return Unknown
+	}
+	for _, r := range o.finished {
+		if s := r.messages[key]; r.epoch > arrived && s != nil && s.Has(message) {
+			return Reassigned
+		}
+	}
+	return Owned
+}
+
+// reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
+// REQUIRES: mu held.
+func (c *Client) reassigned(m *Message) {
+	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
+		// The process was paused while the Client was resuming its session. A refusal in the old epoch
+		// would not cover the deliveries that are held now, so the Client repeats its claims in the
+		// new epoch.
+		c.resume()
+		return
+	}
+	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, c.mu.epoch)
+	if ch := c.mu.channels[m.Channel]; ch != nil {
+		for _, r := range m.Ranges {
+			ch.remove(m.Queue, r)
+		}
+	}
+	for _, id := range c.mu.consumers.keysOf(m.Channel) {
+		f := c.mu.consumers.all[id]
+		if f.Queue != m.Queue || !f.NoAck {
+			continue
+		}
+		n := 0
+		for _, r := range m.Ranges {
+			for id := r.First; id <= r.Last; id++ {
+				if f.unwritten.Has(id) {
+					f.unwritten.Remove(entry.Range{First: id, Last: id})
+					n++
+				}
+			}
+		}
+		// The connection drops these deliveries, and gives no credit for them.
+		if n = min(n, f.uncredited); n > 0 {
+			f.uncredited -= n
+			c.toLeader(NewCredit(f.ID, n, nil))
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package queueargs
+
+import (
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// AckQuorumKey is the name of both a queue argument and a publish header. Each says how many copies
+// have to be on disk before a publish is confirmed.
+const AckQuorumKey = "x-ack-quorum"
+
+// AckQuorums translates ack quorums into replicate.Quorum values, for a cluster in which each
+// group has the same number of copies. docs/clusters.md describes the guarantees to users.
+type AckQuorums struct {
+	copies       int
+	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
+}
+
+// NewAckQuorums takes the number of copies and the configured default, where "" means the majority.
+func NewAckQuorums(copies int, defaultValue string) AckQuorums {
+	k := AckQuorums{copies: copies}
+	k.defaultValue = k.parse(defaultValue) // "" gives the zero value, which is replicate.QuorumMajority.
+	return k
+}
+
+// Default returns the quorum of queues that have no x-ack-quorum.
+func (k AckQuorums) Default() replicate.Quorum { return k.defaultValue }
+
+func (k AckQuorums) majority() int { return k.copies/2 + 1 }
+
+// Disks returns how many copies have to be on disk for a quorum.
+func (k AckQuorums) Disks(q replicate.Quorum) int {
+	switch q {
+	case replicate.QuorumMajority:
+		return k.majority()
+	case replicate.QuorumAll:
+		return k.copies
+	}
+	return int(q)
+}
+
+// beforeCommit reports whether the quorum q lets a publish be confirmed before it is committed.
+func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
+
+// ofCopies returns the quorum that requires n copies. Even if n equals the majority, it returns n
+// instead of QuorumMajority. The reason is that the size of a majority differs between groups while
+// the number of copies is being changed.
+func (k AckQuorums) ofCopies(n int) replicate.Quorum {
+	if k.copies == 1 {
+		return replicate.QuorumMajority
+	}
+	return replicate.Quorum(n)
+}
+
+// Copies returns how many copies each group has.
+func (k AckQuorums) Copies() int { return k.copies }
+
+// parse returns the quorum that s means, or the default for "". REQUIRES: s was returned by
+// topology.AckQuorum, which validates it.
+func (k AckQuorums) parse(s string) replicate.Quorum {
+	switch s {
+	case "":
+		return k.defaultValue
+	case "leader":
+		return k.ofCopies(1)
+	case "majority":
+		return replicate.QuorumMajority
+	case "all":
+		return replicate.QuorumAll
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil || n > k.copies {
+		// The queue was declared when the groups had more copies. QuorumAll is the strongest quorum
+		// that is still possible.
+		return replicate.QuorumAll
+	}
+	return k.ofCopies(n)
+}
+
+// OfQueue returns the quorum at which publishes to q are confirmed.
+func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
+	if q.Group >= entry.Volatile {
+		return replicate.QuorumMajority // A queue in memory has one copy, which is the majority.
+	}
+	quorum := k.parse(q.AckQuorum)
+	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
+		// Whether the queue rejects a publish is known only when the publish's entry is applied, so
+		// the confirm must wait for the commit.
+		return replicate.QuorumMajority
+	}
+	return quorum
+}
+
+// Stronger returns the quorum that needs more copies on disk.
+func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
+	if k.Disks(b) > k.Disks(a) {
+		return b
+	}
+	return a
+}
+
+// ForPublish returns the quorum at which a publish is confirmed. That is the queue's quorum or the
+// quorum in the publish's x-ack-quorum header, whichever is stronger.
+//
+// If the header's quorum is stronger than the queue's but still below the majority, it is raised to the
+// majority. The reason is that elections know nothing of headers. They use only the queues' quorums
+// when they search for confirmed entries (metadata.SmallestQuorum).
+func (k AckQuorums) ForPublish(queue, header replicate.Quorum) replicate.Quorum {
+	q := k.Stronger(queue, header)
+	if q != queue && k.beforeCommit(q) {
+		return replicate.QuorumMajority
+	}
+	return q
+}
+
+// parseHeader returns the quorum that the header x-ack-quorum asks for, or an error with the
+// code 406. It allocates only for an error.
+func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
+	n, ok := field.Integer()
+	if text, is := field.Text(); is {
+		switch string(text) {
+		case "leader":
+			return replicate.QuorumLeader, nil
+		case "majority":
+			return replicate.QuorumMajority, nil
+		case "all":
+			return replicate.QuorumAll, nil
+		}
+		parsed, err := strconv.Atoi(string(text))
+		n, ok = int64(parsed), err == nil
+	}
+	switch {
+	case !ok || n < 1:
+		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.copies)
+	case n > int64(k.copies):
+		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies of the queue", AckQuorumKey, n, k.copies)
+	case n == 1:
+		// With a single copy, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
+		// mean that the header does not raise the quorum.
+		return replicate.QuorumLeader, nil
+	}
+	return k.ofCopies(int(n)), nil
+}

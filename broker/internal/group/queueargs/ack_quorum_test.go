@@ -1,0 +1,59 @@
+package queueargs
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+const (
+	atMajority = replicate.QuorumMajority
+	atLeader   = replicate.QuorumLeader
+	atAll      = replicate.QuorumAll
+)
+
+func TestAckQuorumsMapToDiskCounts(t *testing.T) {
+	for _, r := range []struct {
+		copies       int
+		name         string
+		want         replicate.Quorum
+		disks        int
+		beforeCommit bool
+	}{
+		{1, "leader", atMajority, 1, false}, {1, "1", atMajority, 1, false}, {1, "majority", atMajority, 1, false}, {1, "all", atAll, 1, false},
+		{2, "leader", atLeader, 1, true}, {2, "2", 2, 2, false}, {2, "all", atAll, 2, false},
+		{3, "leader", atLeader, 1, true}, {3, "1", atLeader, 1, true}, {3, "2", 2, 2, false}, {3, "3", 3, 3, false},
+		{5, "", atMajority, 3, false}, {5, "2", 2, 2, true}, {5, "3", 3, 3, false}, {5, "4", 4, 4, false}, {5, "all", atAll, 5, false},
+		{4, "2", 2, 2, true}, {4, "3", 3, 3, false},
+		{3, "5", atAll, 3, false}, // The queue was declared when there were more copies.
+	} {
+		k := NewAckQuorums(r.copies, "majority")
+		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.beforeCommit(q) != r.beforeCommit {
+			t.Errorf("got quorum %d, %d disks, beforeCommit %v; want %+v", q, k.Disks(q), k.beforeCommit(q), r)
+		}
+	}
+	k := NewAckQuorums(3, "all")
+	if q := k.OfQueue(&topology.Queue{Group: 1}); q != atAll {
+		t.Errorf("the default quorum is %d, want QuorumAll", q)
+	}
+	if q := k.OfQueue(&topology.Queue{Group: entry.Volatile + 2, AckQuorum: "all"}); q != atMajority {
+		t.Errorf("an in-memory queue's quorum is %d, want the majority", q)
+	}
+}
+
+func TestAHeaderOnlyRaisesTheQuorum(t *testing.T) {
+	k := NewAckQuorums(5, "majority")
+	for _, r := range []struct{ queue, header, want replicate.Quorum }{
+		{atMajority, atLeader, atMajority}, {atMajority, 2, atMajority}, {atMajority, 4, 4}, {atMajority, atAll, atAll},
+		{atLeader, atLeader, atLeader}, {atLeader, atMajority, atMajority}, {atLeader, atAll, atAll},
+		{atLeader, 2, atMajority}, // Raised to the majority: elections look for confirmed entries by the queues' quorums only.
+		{2, atLeader, 2}, {2, 2, 2}, {2, atMajority, atMajority}, {2, 4, 4},
+		{4, atMajority, 4}, {4, atAll, atAll}, {atAll, 4, atAll}, {atAll, atLeader, atAll},
+	} {
+		if q := k.ForPublish(r.queue, r.header); q != r.want {
+			t.Errorf("queue quorum %d and header quorum %d give %d, want %d", r.queue, r.header, q, r.want)
+		}
+	}
+}

@@ -1,0 +1,42 @@
+package queueargs
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Defaults holds the broker's settings for queues whose arguments and policies name none.
+type Defaults struct {
+	// DeliveryLimit applies to queues of type quorum; 0 means no limit.
+	DeliveryLimit uint32
+}
+
+// MaxDefaultDeliveryLimit keeps the default limit below the highest count that a queue can store.
+const MaxDefaultDeliveryLimit = 65_000
+
+func (d Defaults) limitsDeliveries(q *topology.Queue) bool {
+	return d.DeliveryLimit > 0 && q.Type == "quorum" && q.Argument("x-delivery-limit") == nil
+}
+
+// Drops reports whether the default delivery limit makes q drop messages, because q has no
+// dead-letter exchange.
+func (d Defaults) Drops(q *topology.Queue) bool {
+	_, _, _, deadLetters := DeadLetterExchange(q)
+	return d.limitsDeliveries(q) && !deadLetters
+}
+
+// Settings returns the settings that q has in its group, in a cluster of the given format level.
+func (d Defaults) Settings(q *topology.Queue, formatLevel uint64) queue.Settings {
+	s := Settings(q)
+	if d.limitsDeliveries(q) {
+		s.LimitsDeliveries, s.DeliveryLimit = true, d.DeliveryLimit
+	}
+	if formatLevel < topology.FeatureLevel {
+		return s // Older brokers would ignore the remaining settings, and their copies would differ.
+	}
+	s.Retry = Retry(q)
+	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0
+	s.Deduplication = deduplication(q)
+	s.GroupHeader = q.GroupHeader()
+	return s
+}

@@ -1,0 +1,123 @@
+package queueargs
+
+import (
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// An idempotent producer sends two headers: its name, and a sequence number that is unique among
+// the producer's publishes. Package queue documents how duplicates are found.
+const (
+	producerKey = "x-producer"
+	sequenceKey = "x-producer-sequence"
+)
+
+// MaxProducer is the maximum length of a producer's name in bytes.
+const MaxProducer = 255
+
+// PublishOptions holds the options that a publish sets through its headers.
+type PublishOptions struct {
+	// MinQuorum is the weakest quorum at which the publish may be confirmed. With QuorumLeader, the
+	// queue's quorum applies.
+	MinQuorum replicate.Quorum
+	// Producer and Sequence identify the publish of an idempotent producer. Sequence is 0
+	// for other publishes. Producer aliases the headers that were parsed.
+	Producer []byte
+	Sequence uint64
+	// Rewrites is set if the broker must rewrite the headers, because the publish has a CC, BCC or
+	// x-death header. See MoreKeys and MarkDeaths.
+	Rewrites bool
+	// MayDelay is set if the publish has a header that ParseDelay reads. The caller then sets Delay.
+	MayDelay bool
+	Delay    queue.Delay
+	// Restored is set for a message that was in the queue's counterpart at another broker.
+	Restored *Restored
+}
+
+// ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
+// an error with the code 406. ParseHeaders allocates only for an error.
+//
+// An idempotent producer's publish needs a quorum of at least a majority. The reason is that the
+// sequence number may be too old to be accepted, and the broker learns this only once the publish
+// is committed.
+func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOptions, err error) {
+	o.MinQuorum = replicate.QuorumLeader
+	if properties.Flags()&amqp.FlagHeaders == 0 {
+		return o, nil
+	}
+	rest, _ := properties.Headers()
+	var producer, sequence, quorum amqp.RawField // Type is 0 until the header is found.
+	for len(rest) > 0 {
+		name, field, after, ok := rest.Cut()
+		if !ok {
+			break
+		}
+		rest = after
+		switch string(name) {
+		case AckQuorumKey:
+			quorum = firstField(quorum, field)
+		case producerKey:
+			producer = firstField(producer, field)
+		case sequenceKey:
+			sequence = firstField(sequence, field)
+		case CC, BCC, "x-death":
+			o.Rewrites = true
+		case delayKey, deliveryTimeKey:
+			o.MayDelay = true
+		}
+	}
+	if quorum.Type != 0 {
+		if o.MinQuorum, err = k.parseHeader(quorum); err != nil {
+			return o, err
+		}
+	}
+	if producer.Type == 0 && sequence.Type == 0 {
+		return o, nil
+	}
+	o.MinQuorum = k.Stronger(o.MinQuorum, replicate.QuorumMajority)
+	o.Producer, o.Sequence, err = parseProducer(producer, sequence)
+	return o, err
+}
+
+// firstField returns its first argument if that field is set, and otherwise its second. So if a
+// header is repeated, the first occurrence wins.
+func firstField(found, next amqp.RawField) amqp.RawField {
+	if found.Type != 0 {
+		return found
+	}
+	return next
+}
+
+// parseProducer reads the two headers of an idempotent producer. Both are required.
+func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
+	switch {
+	case producer.Type == 0:
+		return nil, 0, amqp.PreconditionFailed("%s header without %s", sequenceKey, producerKey)
+	case sequence.Type == 0:
+		return nil, 0, amqp.PreconditionFailed("%s header without %s", producerKey, sequenceKey)
+	}
+	name, ok := producer.Text()
+	if !ok || len(name) == 0 || len(name) > MaxProducer {
+		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a string of 1 to %d bytes", producerKey, MaxProducer)
+	}
+	n, ok := sequence.Integer()
+	if !ok || n < 1 {
+		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a positive integer", sequenceKey)
+	}
+	return name, uint64(n), nil
+}
+
+// AppendWithoutProducer appends the properties without the two headers of an idempotent producer.
+func AppendWithoutProducer(dst []byte, properties amqp.RawProperties) []byte {
+	return properties.AppendWithout(dst, producerKey, sequenceKey)
+}
+
+// AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
+// nothing for a publish without a producer. Below format level 1, the caller must pass "" as the user.
+func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
+	if o.Sequence == 0 {
+		return ops
+	}
+	return queue.AppendProducerSequence(ops, vhost, user, o.Producer, o.Sequence)
+}

@@ -1,0 +1,98 @@
+package queueargs
+
+import (
+	"math"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Settings returns those of q's settings that every release knows. See also Defaults.Settings.
+func Settings(q *topology.Queue) queue.Settings {
+	s := queue.Settings{Vhost: q.Vhost, Name: q.Name, AckQuorum: q.AckQuorum}
+	if ttl, ok := amqp.Integer(q.Argument("x-message-ttl")); ok {
+		s.Expires, s.MessageTTL = true, lifetime(ttl)
+	}
+	if limit, ok := amqp.Integer(q.Argument("x-delivery-limit")); ok && limit >= 0 {
+		s.LimitsDeliveries, s.DeliveryLimit = true, uint32(min(limit, math.MaxUint32))
+	}
+	s.SingleActive, _ = q.Arguments["x-single-active-consumer"].(bool)
+	if n, ok := amqp.Integer(q.Argument("x-max-length")); ok && n >= 0 {
+		s.LimitsLength, s.MaxLength = true, uint64(n)
+	}
+	if n, ok := amqp.Integer(q.Argument("x-max-length-bytes")); ok && n >= 0 {
+		s.LimitsBytes, s.MaxBytes = true, uint64(n)
+	}
+	if highest, ok := amqp.Integer(q.Argument("x-max-priority")); ok && highest > 0 {
+		s.MaxPriority = uint8(min(highest, queue.HighestPriority))
+	}
+	if unused, ok := amqp.Integer(q.Argument("x-expires")); ok && unused > 0 {
+		s.UnusedFor = lifetime(unused)
+	}
+	switch q.Argument("x-overflow") {
+	case "reject-publish":
+		s.Overflow = queue.RejectPublish
+	case "reject-publish-dlx":
+		s.Overflow = queue.RejectPublishDLX
+	}
+	return s
+}
+
+// TighterLimits returns the length and the size in bytes above which a queue drops its oldest messages
+// after a change. A limit that is not tighter than before is math.MaxUint64. If both are, ok is false.
+func TighterLimits(before, after *topology.Queue) (limits [2]uint64, ok bool) {
+	was, limits := dropLimits(before), dropLimits(after)
+	for i := range limits {
+		if limits[i] >= was[i] {
+			limits[i] = math.MaxUint64
+		}
+	}
+	return limits, min(limits[0], limits[1]) != math.MaxUint64
+}
+
+func dropLimits(q *topology.Queue) [2]uint64 {
+	s, limits := Settings(q), [2]uint64{math.MaxUint64, math.MaxUint64}
+	if s.LimitsLength && s.Overflow == queue.DropHead {
+		limits[0] = s.MaxLength
+	}
+	if s.LimitsBytes && s.Overflow == queue.DropHead {
+		limits[1] = s.MaxBytes
+	}
+	return limits
+}
+
+// lifetime converts milliseconds to a duration of at most a century. The cap is needed because a
+// policy may give any number, as in RabbitMQ.
+func lifetime(ms int64) time.Duration {
+	const century = 100 * 365 * 24 * time.Hour
+	return time.Duration(min(ms, century.Milliseconds())) * time.Millisecond
+}
+
+// LeaderLocator returns the locator that selects the leader for a new queue, or nil. The argument
+// x-queue-leader-locator takes precedence over the older x-queue-master-locator. The two arguments
+// accept different values.
+func LeaderLocator(q *topology.Queue) any {
+	if v := q.Argument("x-queue-leader-locator"); v != nil {
+		return v
+	}
+	switch v := q.Argument("x-queue-master-locator"); v {
+	case "client-local", "balanced", "min-masters", "random":
+		return v
+	}
+	return nil // RabbitMQ ignores unknown values of the older argument.
+}
+
+// DeadLetterExchange returns the exchange that q's dead letters are published to, and their routing
+// key. The result "keyed" is false if the dead letters keep their own routing keys. The result "ok"
+// is false if q has no dead-letter exchange.
+func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool) {
+	exchange, ok = q.Argument("x-dead-letter-exchange").(string)
+	key, keyed = q.Argument("x-dead-letter-routing-key").(string)
+	return exchange, key, keyed, ok
+}
+
+// InMemory reports whether q is kept in the memory of one broker only. Such a queue is lost with its
+// broker. An exclusive queue is also deleted when its connection ends.
+func InMemory(q *topology.Queue) bool { return !q.Durable || q.Exclusive || q.AutoDelete }

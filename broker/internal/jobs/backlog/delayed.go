@@ -1,0 +1,110 @@
+package backlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+var (
+	// ErrDelayLevel refuses requests for delayed messages below topology.DelayControlLevel.
+	ErrDelayLevel = fmt.Errorf("%w: upgrade all brokers to release 0.4.0 first", apitypes.ErrRefused)
+	errUndecided  = errors.New("the queue's group has not answered in time: the request may still take effect")
+)
+
+// A queue numbers its delayed messages anew when it changes its group or is declared again. An id from
+// before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
+func tagOf(q *topology.Queue) string {
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, q.ID, q.Arrival)))
+}
+
+// CutTag parses the id of a delayed message. It returns 0 for "".
+func CutTag(text string) (tag string, id entry.MessageID, err error) {
+	tag, number, _ := strings.Cut(text, "-")
+	n, err := strconv.ParseUint(number, 10, 63)
+	if text != "" && (err != nil || tag == "") {
+		return "", 0, fmt.Errorf("%w: %q is not the id of a delayed message", apitypes.ErrInvalid, text)
+	}
+	return tag, entry.MessageID(n), nil
+}
+
+// IDText formats an id for the API. The tag is "" unless the message is delayed.
+func IDText(tag string, id entry.MessageID) string {
+	return strings.TrimPrefix(fmt.Sprintf("%s-%d", tag, id), "-")
+}
+
+// checkTag refuses the tag of another queue. The argument byID is false if the tag only continues an earlier request.
+func checkTag(q *topology.Queue, tag string, byID bool) error {
+	switch {
+	case tag == "" || tag == tagOf(q):
+		return nil
+	case byID:
+		return fmt.Errorf("%w: the ids are from another queue, or the queue has moved: list its delayed messages again", apitypes.ErrRefused)
+	}
+	return fmt.Errorf("%w: the queue has changed its group or was declared again meanwhile: start again", apitypes.ErrRefused)
+}
+
+// EndDelays cancels or releases the next batch of the selected delayed messages.
+func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error) {
+	g := s.Groups.Get(q.Group)
+	switch {
+	case q.Exclusive:
+		return apitypes.DelaysEnded{}, errExclusive
+	case s.Metadata.FormatLevel() < topology.DelayControlLevel:
+		return apitypes.DelaysEnded{}, ErrDelayLevel
+	case g == nil:
+		return apitypes.DelaysEnded{}, ErrNotHere
+	}
+	ctx, stop := context.WithTimeoutCause(ctx, confirmTime, errUndecided)
+	defer stop()
+	_, last, err := g.BrowseDelayed(ctx, q.ID, 0, 1)
+	if err != nil {
+		return apitypes.DelaysEnded{}, err
+	}
+	ids, done, err := s.selectDelayed(ctx, q, r, last)
+	if err != nil {
+		return done, err
+	}
+	result, err := g.EndDelays(ctx, q.ID, cancel, idRanges(ids))
+	if done.Messages = result.N; err == nil && result.Code != queue.OK {
+		err = fmt.Errorf("%w: the queue is changing its group, or was deleted: try again", apitypes.ErrRefused)
+	}
+	return done, err
+}
+
+// selectDelayed returns the ids of the next batch. The argument "last" is the default of r.Until.
+func (s *Store) selectDelayed(ctx context.Context, q *topology.Queue, r *apitypes.DelayedRequest, last entry.MessageID) (
+	ids []entry.MessageID, done apitypes.DelaysEnded, err error,
+) {
+	done.Until = cmp.Or(r.Until, IDText(tagOf(q), last))
+	for _, text := range append([]string{r.After, done.Until}, r.IDs...) {
+		tag, id, err := CutTag(text)
+		if err = cmp.Or(err, checkTag(q, tag, len(r.IDs) > 0)); err != nil {
+			return nil, done, err
+		}
+		ids = append(ids, id)
+	}
+	after, until, ids := ids[0], ids[1], ids[2:]
+	if len(ids) > 0 {
+		return ids, done, nil
+	}
+	part, err := s.each(ctx, q, Selection{After: after, Match: r.Match, Delayed: true}, true, func(m *queue.Browsed, _ *entry.Content) bool {
+		if m.ID <= until {
+			ids = append(ids, m.ID)
+		}
+		return m.ID < until && len(ids) < maxBatch
+	})
+	if part.Next > 0 && part.Next < until {
+		done.Next = apitypes.OrNull(IDText(part.Tag, part.Next))
+	}
+	return ids, done, err
+}

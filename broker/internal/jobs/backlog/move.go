@@ -1,0 +1,185 @@
+package backlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+const (
+	// confirmTime is how long a caller waits for messages in flight. After that time, the move continues
+	// in the background.
+	confirmTime = 10 * time.Second
+	// maxBatch is how many messages are moved together.
+	maxBatch = 1024
+)
+
+var (
+	errExclusive   = fmt.Errorf("%w: an exclusive queue can be used only by its connection", apitypes.ErrRefused)
+	errUnconfirmed = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
+)
+
+// Move is a request to move messages out of a queue.
+type Move struct {
+	User        string // "" for a local operator, who needs no permissions
+	Vhost, From string
+	Selection
+	Until entry.MessageID   // the last message to move; 0 selects the queue's current last message
+	IDs   []entry.MessageID // in ascending order; if not empty, only these messages move
+	// To is the target queue. If it is "", each message goes back to the queue that its newest x-death
+	// entry lists, with the exchange and routing key from that entry.
+	To string
+}
+
+// Moved is the result of moving messages.
+type Moved struct {
+	Part
+	Until entry.MessageID // the effective Move.Until
+	Moved int
+	// WithoutQueue counts messages that have no target queue. They stay in the source queue. The field
+	// Refused counts messages whose target queue was full. They also stay in the source queue, unless
+	// the target queue dead-lettered them.
+	WithoutQueue, Refused int
+}
+
+// Move moves the next part of the selected messages.
+func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
+	if alarm := s.Alarm(); alarm != "" {
+		return done, fmt.Errorf("publishers have to wait: %s", alarm)
+	}
+	j, err := s.newJob(ctx, move)
+	if err != nil {
+		return done, err
+	}
+	endTurn, err := s.turns.take(ctx, j.from.ID)
+	if err != nil {
+		return done, err
+	}
+	ended := make(chan result, 1)
+	if err = j.claim(ctx, move, &done); err != nil || len(j.claimed) == 0 {
+		endTurn()
+		return done, err
+	}
+	if !s.Spawn(func() { defer endTurn(); ended <- j.run() }) {
+		endTurn()
+		return done, errStops
+	}
+	timeout := time.NewTimer(confirmTime)
+	defer timeout.Stop()
+	select {
+	case r := <-ended:
+		done.Moved, done.WithoutQueue, done.Refused = r.moved, r.homeless, r.refused
+		if r.next > 0 {
+			done.Next = r.next
+		}
+		return done, r.err
+	case <-timeout.C:
+		return done, errUnconfirmed
+	case <-ctx.Done():
+		return done, context.Cause(ctx)
+	}
+}
+
+// Bounds checks a move's queues. It returns the id of the source queue, and the id of the last
+// message that the source queue has received; 0 if there was none.
+func (s *Store) Bounds(ctx context.Context, move Move) (entry.QueueID, entry.MessageID, error) {
+	j, err := s.newJob(ctx, move)
+	if err != nil {
+		return 0, 0, err
+	}
+	last, err := j.group.Last(ctx, j.from.ID)
+	return j.from.ID, last, err
+}
+
+// newJob looks up a move's queues, and returns a job without messages.
+func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
+	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
+		return nil, err
+	}
+	j := &moveJob{Store: s, user: move.User}
+	s.Metadata.View(func(state *topology.State) {
+		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
+	})
+	switch {
+	case j.from == nil:
+		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", apitypes.ErrNotFound, move.From, move.Vhost)
+	case move.To != "" && j.to == nil:
+		return nil, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", apitypes.ErrNotFound, move.To, move.Vhost)
+	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
+		return nil, errExclusive
+	}
+	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
+		return nil, ErrNotHere
+	}
+	return j, nil
+}
+
+// claim claims the next messages to move.
+func (j *moveJob) claim(ctx context.Context, move Move, done *Moved) error {
+	ids, err := j.selected(ctx, j.group, j.from, move, done)
+	if err == nil && len(ids) > 0 {
+		j.claimed, j.term, err = j.group.Claim(ctx, j.from.ID, ids)
+	}
+	return err
+}
+
+// selected returns the ids of the next messages to move.
+func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topology.Queue, move Move, done *Moved) (ids []entry.Range, err error) {
+	if len(move.IDs) > 0 {
+		for _, id := range move.IDs {
+			if id > move.After {
+				ids = entry.AppendID(ids, id)
+				done.Looked++
+			}
+		}
+		return ids, nil
+	}
+	if done.Until = move.Until; done.Until == 0 {
+		if done.Until, err = g.Last(ctx, from.ID); err != nil {
+			return nil, err
+		}
+	}
+	size := 0
+	done.Part, err = s.each(ctx, from, move.Selection, true, func(m *queue.Browsed, content *entry.Content) bool {
+		if m.ID > done.Until {
+			return false
+		}
+		if !m.Unacked {
+			ids = entry.AppendID(ids, m.ID)
+			size += len(content.Body) + len(content.Properties) + len(content.BCC)
+		}
+		return entry.Count(ids) < maxBatch && size < partBytes
+	})
+	if done.Next >= done.Until {
+		done.Next = 0
+	}
+	return ids, err
+}
+
+// without returns the ids that are in ranges but not in others.
+func without(ranges, others []entry.Range) (left []entry.Range) {
+	for _, r := range ranges {
+		for id := r.First; id <= r.Last; id++ {
+			if !slices.ContainsFunc(others, func(o entry.Range) bool { return o.First <= id && id <= o.Last }) {
+				left = entry.AppendID(left, id)
+			}
+		}
+	}
+	return left
+}
+
+func idRanges(ids []entry.MessageID) (ranges []entry.Range) {
+	slices.Sort(ids)
+	for _, id := range ids {
+		ranges = entry.AppendID(ranges, id)
+	}
+	return ranges
+}

@@ -1,0 +1,223 @@
+package backlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// moveJob moves a set of claimed messages, which consumers can't get during the move. The job runs to
+// completion even if the caller stops waiting. If the job stopped early, consumers could get messages
+// that are still in flight to their target queues.
+type moveJob struct {
+	*Store
+	user     string // see Move.User
+	group    *queuegroup.Group
+	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
+	claimed  []entry.Range
+	term     uint64 // the term in which the messages were claimed
+	died     int    // the number of messages that a full target queue dead-lettered
+	result
+}
+
+// result is the outcome of a moveJob.
+type result struct {
+	moved, homeless, refused int
+	next                     entry.MessageID // the last message handled, if the size limit ended the job early; otherwise 0
+	err                      error
+}
+
+// batch holds the messages for one group.
+type batch struct {
+	submission gateway.Submission
+	letters    []*letter // one for each op; only the id and the target queue are set
+}
+
+// errStops is returned when the broker stops while messages are in flight. After that, the broker
+// delivers none of those messages.
+var errStops = errors.New("the broker stops")
+
+func (j *moveJob) run() result {
+	removable, err := j.publish()
+	if stay := without(j.claimed, removable); len(stay) > 0 {
+		j.group.Unclaim(j.from.ID, stay, j.term)
+	}
+	if len(removable) > 0 {
+		j.moved = int(entry.Count(removable)) - j.died
+		settled := make(chan error, 1)
+		j.Gateways.Get(j.from.Group).Submit(&gateway.Submission{
+			Ops: queue.AppendSettle(raftgroup.TakeOps(), j.from.ID, removable), NoTimeout: true, Done: func(outcome raftgroup.Outcome) { settled <- outcome.Err },
+		})
+		select {
+		case settleErr := <-settled:
+			err = errors.Join(err, settleErr)
+		case <-j.Context.Done():
+			err = errors.Join(err, errStops)
+		}
+	}
+	j.err = err
+	return j.result
+}
+
+// publish enqueues the messages in their target queues, and returns the ids that may be removed
+// from the source queue.
+func (j *moveJob) publish() ([]entry.Range, error) {
+	batches, err := j.buildBatches()
+	if err != nil {
+		return nil, err
+	}
+	type answer struct {
+		*batch
+		raftgroup.Outcome
+	}
+	answers := make(chan answer, len(batches))
+	for group, b := range batches {
+		b.submission.Done = func(outcome raftgroup.Outcome) { answers <- answer{b, outcome.Clone()} }
+		j.Gateways.Get(group).Submit(&b.submission)
+	}
+	var removable []entry.MessageID
+	for range batches {
+		select {
+		case a := <-answers: // Submissions have their own timeout.
+			arrived, arriveErr := j.arrived(a.letters, &a.Outcome)
+			removable, err = append(removable, arrived...), errors.Join(err, arriveErr)
+		case <-j.Context.Done():
+			return nil, errStops
+		}
+	}
+	return idRanges(removable), err
+}
+
+// arrived counts the outcomes of a batch, and returns the ids that may be removed from the source
+// queue.
+func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (removable []entry.MessageID, err error) {
+	if outcome.Err != nil {
+		return nil, outcome.Err
+	}
+	exists := make(map[entry.QueueID]bool)
+	for _, l := range letters {
+		if _, known := exists[l.to.ID]; !known {
+			if exists[l.to.ID], err = j.exists(l.to); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for i, l := range letters {
+		code := queue.OK
+		if at := slices.IndexFunc(outcome.Ops, func(r queue.OpResult) bool { return r.Op == i }); at >= 0 {
+			code = outcome.Ops[at].Code
+		}
+		switch isFull := code != queue.OK; {
+		case !exists[l.to.ID] || code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
+			j.homeless++
+		case isFull && !diesAgain(l.to):
+			j.refused++
+		case isFull:
+			j.refused++
+			j.died++
+			removable = append(removable, l.id)
+		default:
+			removable = append(removable, l.id)
+		}
+	}
+	return removable, nil
+}
+
+// exists reports whether a queue still exists in its group once all earlier submissions are applied.
+// If the queue was deleted, the messages that were sent to it were not stored.
+func (j *moveJob) exists(q *topology.Queue) (bool, error) {
+	ctx, cancel := context.WithTimeout(j.Context, confirmTime)
+	defer cancel()
+	_, err := j.Gateways.Get(q.Group).Count(ctx, q.ID)
+	if errors.Is(err, queue.ErrNoQueue) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// diesAgain reports whether a full queue dead-letters the messages that it refuses, which creates
+// another copy of them.
+func diesAgain(q *topology.Queue) bool {
+	_, _, _, deadLetters := queueargs.DeadLetterExchange(q)
+	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
+}
+
+// buildBatches reads the claimed messages and builds one batch of ops for each target group.
+func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
+	found, err := j.group.Messages(j.Context, j.from.ID, j.claimed)
+	if err != nil {
+		return nil, err
+	}
+	var slot slots.Slot
+	reader := j.Bodies.Reader(j.Context, &slot)
+	defer reader.Release()
+	batches, quorums, size := make(map[entry.GroupID]*batch), queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum), 0
+	for i, m := range found {
+		if size += int(m.Ref.Size); i > 0 && size > 2*partBytes {
+			j.next = found[i-1].ID
+			break
+		}
+		content, err := reader.Content(j.from.Group, m.Ref)
+		if errors.Is(err, log.ErrNotFound) {
+			continue // The message was purged.
+		}
+		if err != nil {
+			return nil, err
+		}
+		l := j.letterTo(j.from, j.to, content)
+		if l == nil {
+			j.homeless++
+			continue
+		}
+		l.id = m.ID
+		if err := j.checkRetry(l); err != nil {
+			return nil, err
+		}
+		b := batches[l.to.Group]
+		if b == nil {
+			b = &batch{submission: gateway.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumMajority}}
+			batches[l.to.Group] = b
+		}
+		b.submission.Quorum = quorums.Stronger(b.submission.Quorum, quorums.OfQueue(l.to))
+		b.submission.Ops = l.append(b.submission.Ops, j.from)
+		b.letters = append(b.letters, &letter{id: l.id, to: l.to})
+	}
+	return batches, nil
+}
+
+// checkRetry checks a retried message: one that goes back to the queue that dead-lettered it. It returns
+// apitypes.ErrForbidden unless the user may publish with the message's exchange and routing key. The
+// check is needed because both values come from the x-death header, which any publisher can write. A
+// message that moves to a queue named by the user keeps its exchange and key, and is not checked.
+func (j *moveJob) checkRetry(l *letter) error {
+	if j.to != nil || j.user == "" {
+		return nil
+	}
+	vhost, exchange := j.from.Vhost, string(l.exchange)
+	var refusal *amqp.Error
+	j.Metadata.View(func(state *topology.State) {
+		refusal = cmp.Or(
+			state.CheckAccess(j.user, vhost, topology.Write, topology.ExchangeKind, exchange),
+			state.CheckTopics(j.user, topology.Write, state.Exchange(vhost, exchange), string(l.key)),
+		)
+	})
+	if refusal != nil {
+		return fmt.Errorf("%w: message %d: %s", apitypes.ErrForbidden, l.id, refusal.Text)
+	}
+	return nil
+}

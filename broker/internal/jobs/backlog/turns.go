@@ -1,0 +1,39 @@
+package backlog
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// turns lets one job at a time move messages out of a queue. A job skips the messages that another
+// job has claimed. Without turns, a repeated request would skip the batch that its first try still
+// has in flight, and would report success even if that batch failed later.
+type turns struct {
+	busy sync.Map // from entry.QueueID to a channel that is closed when the turn ends
+}
+
+// take waits, for up to confirmTime, until it is the caller's turn to move messages out of q. The
+// caller must call the returned function once, to end its turn.
+func (t *turns) take(ctx context.Context, q entry.QueueID) (end func(), err error) {
+	timeout := time.NewTimer(confirmTime)
+	defer timeout.Stop()
+	for mine := make(chan struct{}); ; {
+		other, isBusy := t.busy.LoadOrStore(q, mine)
+		if !isBusy {
+			return func() {
+				t.busy.Delete(q)
+				close(mine)
+			}, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-timeout.C:
+			return nil, errUnconfirmed
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,216 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// replyQueues is the name prefix of the internal queues for direct reply-to. Clients don't declare
+// these queues, so a backup does not count them among the queues that it leaves out.
+const replyQueues = "amq.rabbitmq.reply-to."
+
+// A backup captures the groups again if a queue has switched groups meanwhile.
+const captureAttempts, capturePause = 10, 300 * time.Millisecond
+
+var errSwitched = fmt.Errorf("%w: queues keep moving to other groups: try again when they have arrived", apitypes.ErrRefused)
+
+// Backup writes a backup of the selection to w while the cluster keeps running. If an error occurs
+// after writing has begun, Backup also writes the error to w, which marks the backup as invalid.
+//
+// Errors: apitypes.ErrNotFound, apitypes.ErrRefused, errors from w, and errors for unreachable brokers.
+func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
+	backlogs, err := s.captureAll(ctx, selected)
+	for attempt := 1; errors.Is(err, errSwitched) && attempt < captureAttempts && base.Sleep(ctx, capturePause) == nil; attempt++ {
+		backlogs, err = s.captureAll(ctx, selected)
+	}
+	defer closeAll(backlogs)
+	switch {
+	case errors.Is(err, queuegroup.ErrCapturing):
+		return fmt.Errorf("%w: another backup is under way", apitypes.ErrRefused)
+	case errors.Is(err, bodies.ErrNoCopy):
+		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask another broker: %w", apitypes.ErrRefused, err)
+	case err != nil:
+		return err
+	}
+	head := backupfile.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
+	if selected.Vhost != "" {
+		head.Vhost = &selected.Vhost
+	}
+	if selected.Queue != "" {
+		head.Queue = &selected.Queue
+	}
+	var state *topology.State
+	var leftOut []*topology.Queue
+	s.Metadata.View(func(now *topology.State) { state, leftOut = now.Extract(selected) })
+	for _, q := range leftOut {
+		if !strings.HasPrefix(q.Name, replyQueues) {
+			head.LeftOut++
+		}
+	}
+	for _, b := range backlogs {
+		size := b.Size()
+		head.Messages, head.Bytes = head.Messages+size.Messages, head.Bytes+size.Bytes
+		head.Delayed, head.Returned = head.Delayed+size.Delayed, head.Returned+size.Returned
+	}
+	out, err := backupfile.NewWriter(w, head, state)
+	if err != nil {
+		return err
+	}
+	if err := s.write(ctx, out, backlogs); err != nil {
+		out.Break(err)
+		return err
+	}
+	return out.End()
+}
+
+// groupsOf returns the groups that may hold selected queues.
+func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, err error) {
+	s.Metadata.View(func(state *topology.State) {
+		_, there := state.Vhost(selected.Vhost)
+		q := state.Queue(selected.Vhost, selected.Queue)
+		switch {
+		case selected.Vhost != "" && !there:
+			err = fmt.Errorf("%w: there is no vhost %q", apitypes.ErrNotFound, selected.Vhost)
+		case selected.Queue == "":
+			groups = slices.Collect(s.Layout.QueueGroups())
+		case q == nil:
+			err = fmt.Errorf("%w: there is no queue %q in vhost %q", apitypes.ErrNotFound, selected.Queue, selected.Vhost)
+		case q.Group >= entry.Volatile:
+			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", apitypes.ErrRefused, q.Name)
+		default:
+			if groups = []entry.GroupID{q.Group}; q.Former != 0 {
+				groups = []entry.GroupID{q.Former, q.Group}
+			}
+		}
+	})
+	return groups, err
+}
+
+// captureAll captures the backlogs, that is, the messages now in the selected queues. Afterwards the
+// local topology has all captured queues. If a queue has switched groups meanwhile, its messages may
+// have passed between two captures, so the error is errSwitched.
+func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]bodies.Backlog, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	var queues []*topology.Queue
+	s.Metadata.View(func(state *topology.State) { queues = state.UnsortedQueues() })
+	queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return !selected.Has(q.Vhost, q.Name) })
+	groups, err := s.groupsOf(selected)
+	if err != nil {
+		return nil, err
+	}
+	backlogs, err := s.captureInOrder(ctx, groups, selected, queues)
+	if err == nil {
+		err = s.catchUp(ctx)
+	}
+	s.Metadata.View(func(state *topology.State) {
+		for _, q := range queues {
+			if now := state.QueueByID(q.ID); err == nil && now != nil && now.Group != q.Group {
+				err = errSwitched
+			}
+		}
+	})
+	if err != nil {
+		closeAll(backlogs)
+		return nil, err
+	}
+	return backlogs, nil
+}
+
+func closeAll(backlogs []bodies.Backlog) {
+	for _, b := range backlogs {
+		b.Close()
+	}
+}
+
+// captureInOrder captures a relocated queue in its former group before it captures the queue in its new
+// group. So a message in transit is in at least one capture, and the older messages come first. If
+// queues move in a circle, no order of whole groups does that. Each remaining group is then captured
+// in two parts: first the queues that leave it, and then the rest.
+func (s *Store) captureInOrder(
+	ctx context.Context, groups []entry.GroupID, selected topology.Selection, queues []*topology.Queue,
+) (backlogs []bodies.Backlog, err error) {
+	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
+	leaving := make(map[entry.GroupID][]entry.QueueID)
+	for _, q := range queues {
+		if q.Former != 0 {
+			left[q.Group], leaving[q.Former] = append(left[q.Group], q.Former), append(leaving[q.Former], q.ID)
+		}
+	}
+	for len(groups) > 0 && err == nil {
+		waits := func(g entry.GroupID) bool {
+			return slices.ContainsFunc(left[g], func(from entry.GroupID) bool { return slices.Contains(groups, from) })
+		}
+		now, later := slices.DeleteFunc(slices.Clone(groups), waits), slices.DeleteFunc(slices.Clone(groups), func(g entry.GroupID) bool { return !waits(g) })
+		if len(now) == 0 {
+			break
+		}
+		backlogs, err = s.capture(ctx, backlogs, now, selected, nil, false)
+		groups = later
+	}
+	if len(groups) > 0 && err == nil && s.Metadata.FormatLevel() < 4 {
+		err = fmt.Errorf("%w: queues are moving between groups %v in both directions: try again later, or upgrade all brokers", apitypes.ErrRefused, groups)
+	}
+	for _, onlyLeaving := range []bool{true, false} {
+		if err == nil {
+			backlogs, err = s.capture(ctx, backlogs, groups, selected, leaving, onlyLeaving)
+		}
+	}
+	return backlogs, err
+}
+
+// capture captures one part of each group concurrently, and appends the backlogs to dst. On an error it
+// still appends the backlogs that were captured.
+func (s *Store) capture(
+	ctx context.Context, dst []bodies.Backlog, groups []entry.GroupID, selected topology.Selection,
+	leaving map[entry.GroupID][]entry.QueueID, onlyLeaving bool,
+) ([]bodies.Backlog, error) {
+	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
+	var capturing sync.WaitGroup
+	for i, id := range groups {
+		part := gateway.BacklogPart{Leaving: slices.Sorted(slices.Values(leaving[id])), OnlyLeaving: onlyLeaving}
+		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected, part) })
+	}
+	capturing.Wait()
+	return append(dst, slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil })...), errors.Join(errs...)
+}
+
+func (s *Store) write(ctx context.Context, out *backupfile.Writer, backlogs []bodies.Backlog) error {
+	for _, b := range backlogs {
+		for {
+			messages, err := b.Next()
+			if errors.Is(err, io.EOF) {
+				break
+			} else if err == nil {
+				err = out.Messages(messages)
+			}
+			switch {
+			case err != nil:
+				return err
+			case ctx.Err() != nil:
+				return context.Cause(ctx)
+			}
+			if alarm := s.Alarm(); strings.Contains(alarm, "disk") {
+				return fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
+			}
+		}
+		b.Close() // Release this backlog's log entries before writing the next group's backlog.
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// checkDelayed refuses a backup whose delayed messages a cluster at the given level would deliver early.
+func checkDelayed(level uint64, head *backupfile.Head) error {
+	if head.Delayed > 0 && level < topology.FeatureLevel {
+		return fmt.Errorf("%w: the backup has %d delayed messages: upgrade all brokers first", apitypes.ErrRefused, head.Delayed)
+	}
+	return nil
+}
+
+// appendState appends the ops that give the next message its state in a queue of the given group.
+func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.GroupID, properties []byte) ([]byte, error) {
+	retry := queue.RetryState{Acquired: c.Acquired}
+	if c.Retry {
+		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
+	}
+	if retry != (queue.RetryState{}) && e.Metadata.FormatLevel() >= topology.FeatureLevel {
+		ops = queue.AppendRetryState(ops, retry)
+	}
+	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: c.Deliveries, Redelivered: c.Redelivered, Dropped: c.Dropped})
+	if c.Due == 0 || c.Retry {
+		return ops, nil
+	}
+	ahead, err := e.clockOf(group)
+	return queue.AppendStampedDueTime(ops, c.Due+ahead, queueargs.StoredStamp(properties, e.Metadata.FormatLevel())), err
+}
+
+// clockOf returns how many milliseconds a group's clock is ahead of the calendar. It asks each group
+// once, so that due times keep their order.
+func (e *enqueuer) clockOf(group entry.GroupID) (int64, error) {
+	if ahead, known := e.clocks[group]; known {
+		return ahead, nil
+	}
+	ctx, cancel := e.CallContext(e.context)
+	defer cancel()
+	ahead, err := e.Gateways.Get(group).Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock(), nil })
+	if err != nil {
+		return 0, fmt.Errorf("group %d: %w", group, err)
+	}
+	e.clocks[group] = ahead
+	return ahead, nil
+}

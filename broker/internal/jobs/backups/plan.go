@@ -1,0 +1,237 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// plan lists the objects that a restore must create, and the conflicts that prevent it.
+type plan struct {
+	vhosts      []topology.Vhost
+	policies    []topology.Policy
+	exchanges   []*topology.Exchange
+	queues      []*topology.Queue
+	bindings    []topology.Binding
+	users       []topology.User
+	permissions []topology.Permission
+	rules       rules
+	// dropsGuest is true if the restore will delete the default user "guest". It does so if the backup
+	// has no guest, but has another user that can manage users.
+	dropsGuest bool
+	// plan.existing maps the queues of the backup to their counterparts in the cluster.
+	existing map[*topology.Queue]*topology.Queue
+	kept     int
+	tighter  []*room
+	// conflicts describes the objects that exist but differ from the backup.
+	conflicts []string
+}
+
+// maxConflicts bounds the conflicts listed in an error.
+const maxConflicts = 20
+
+func (p *plan) err() error {
+	if len(p.conflicts) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", apitypes.ErrRefused, p.listConflicts())
+}
+
+func (p *plan) listConflicts() string {
+	text := strings.Join(p.conflicts[:min(len(p.conflicts), maxConflicts)], "; ")
+	if more := len(p.conflicts) - maxConflicts; more > 0 {
+		text += fmt.Sprintf("; and %d more", more)
+	}
+	return text
+}
+
+func (p *plan) conflict(format string, args ...any) {
+	p.conflicts = append(p.conflicts, fmt.Sprintf(format, args...))
+}
+
+// check records the difference between an existing object and the backup as a conflict. If there is
+// no difference, it counts the object as kept.
+func (p *plan) check(difference *amqp.Error) {
+	if difference != nil {
+		p.conflict("%s", difference.Text)
+		return
+	}
+	p.kept++
+}
+
+// compare builds a plan by comparing the backup with the current topology. The argument "by" names
+// the user that runs the restore.
+func compare(wanted, now *topology.State, by string) *plan {
+	p := &plan{existing: make(map[*topology.Queue]*topology.Queue)}
+	for _, v := range wanted.Vhosts() {
+		p.compareVhost(wanted, now, v)
+	}
+	for _, q := range wanted.AllQueues() {
+		existing := now.RegisteredQueue(q.Vhost, q.Name)
+		if existing == nil {
+			p.queues = append(p.queues, q)
+			continue
+		}
+		if existing.IsHistory() { // An exchange that exists keeps its own history.
+			continue
+		}
+		p.check(topology.CheckQueueEquivalent(existing, q))
+		p.existing[q] = existing
+	}
+	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one topology.Policy) string {
+		if slices.ContainsFunc(now.Policies(), one.SameAs) {
+			return ""
+		}
+		return fmt.Sprintf("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
+	})
+	p.compareUsers(wanted, now, by)
+	p.compareRules(wanted, now, by)
+	p.findFull(now)
+	return p
+}
+
+// missing returns the objects of the backup that don't exist now. If an object exists but differs,
+// the callback describes the difference, and a non-empty description is recorded as a conflict. All
+// other existing objects count as kept.
+func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
+	index := topology.ByKey(now)
+	for _, one := range wanted {
+		switch existing, exists := index[one.Key()]; {
+		case !exists:
+			list = append(list, one)
+		case reflect.DeepEqual(existing, one) || conflict(one) == "":
+			p.kept++
+		default:
+			p.conflicts = append(p.conflicts, conflict(one))
+		}
+	}
+	return list
+}
+
+func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
+	existing, there := now.Vhost(v.Name)
+	same := existing.Description == v.Description && existing.DefaultQueueType == v.DefaultQueueType && slices.Equal(existing.Tags, v.Tags)
+	inUse := len(now.Queues(v.Name)) > 0 || slices.ContainsFunc(now.Exchanges(v.Name), func(x *topology.Exchange) bool { return !x.Predeclared })
+	switch {
+	case !there, !same && !inUse: // An unused vhost, such as a new cluster's default, may be overwritten.
+		p.vhosts = append(p.vhosts, v)
+	case existing.DefaultQueueType != v.DefaultQueueType:
+		p.conflict("vhost %q has a different default queue type", v.Name)
+	default:
+		p.kept++
+	}
+	for _, x := range wanted.Exchanges(v.Name) {
+		existing := now.Exchange(v.Name, x.Name)
+		switch {
+		case x.Predeclared:
+		case existing == nil:
+			p.exchanges = append(p.exchanges, x)
+		default:
+			p.check(topology.CheckExchangeEquivalent(existing, x))
+		}
+	}
+	for _, b := range wanted.Bindings(v.Name) {
+		if now.HasBinding(&b) {
+			p.kept++
+		} else {
+			p.bindings = append(p.bindings, b)
+		}
+	}
+}
+
+// compareUsers plans users and permissions. It leaves the user that runs the restore unchanged,
+// because a new cluster already has that user with a different password hash. An unmodified default
+// guest is replaced by the backup's guest, if there is one.
+func (p *plan) compareUsers(wanted, now *topology.State, by string) {
+	same := func(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
+	unmodified := now.GuestHasDefaultPassword() && slices.Equal(now.User(topology.Guest).Tags, []string{topology.Administrator})
+	p.dropsGuest = unmodified && wanted.User(topology.Guest) == nil &&
+		slices.ContainsFunc(wanted.Users(), (*topology.User).Manages)
+	replaced := make(map[string]bool)
+	for _, u := range wanted.Users() {
+		existing := now.User(u.Name)
+		switch {
+		case existing == nil, u.Name == topology.Guest && unmodified && !same(existing, u):
+			replaced[u.Name] = true
+			p.users = append(p.users, *u)
+		case same(existing, u), u.Name == by:
+			p.kept++
+		default:
+			p.conflict("user %q has a different password or different tags", u.Name)
+		}
+	}
+	// First create the users that can manage users. The restore may take away guest's right to manage
+	// users, and that change is refused while no other user has the right.
+	slices.SortStableFunc(p.users, topology.ManagersFirst)
+	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
+	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
+		if one.User == by {
+			return ""
+		}
+		return fmt.Sprintf("user %q has different permissions in vhost %q", one.User, one.Vhost)
+	})
+}
+
+// concurrency is how many queues are declared or counted concurrently.
+const concurrency = 32
+
+// eachConcurrently calls f for each element of list, with a bounded number of calls in parallel.
+// It returns the first error.
+func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	work := make(chan T)
+	var working sync.WaitGroup
+	for range min(concurrency, len(list)) {
+		working.Go(func() {
+			for one := range work {
+				if err := f(ctx, one); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	for _, one := range list {
+		if ctx.Err() != nil {
+			break
+		}
+		work <- one
+	}
+	close(work)
+	working.Wait()
+	return context.Cause(ctx)
+}
+
+// findMessages records a conflict for each existing queue that is not empty.
+func (s *Store) findMessages(ctx context.Context, p *plan) error {
+	var mu sync.Mutex
+	there := slices.Collect(maps.Values(p.existing))
+	slices.SortFunc(there, func(a, b *topology.Queue) int { return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name) })
+	found := make(map[*topology.Queue]uint64)
+	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
+		ctx, cancel := s.CallContext(ctx)
+		defer cancel()
+		n, err := s.Metadata.MessageCount(ctx, q)
+		if err != nil {
+			return fmt.Errorf("queue %q in vhost %q: %w", q.Name, q.Vhost, err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		found[q] = n
+		return nil
+	})
+	for _, q := range there {
+		if n := found[q]; n > 0 {
+			p.conflict("queue %q in vhost %q has %d messages", q.Name, q.Vhost, n)
+		}
+	}
+	return err
+}

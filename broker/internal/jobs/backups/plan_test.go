@@ -1,0 +1,130 @@
+package backups
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// withUsers returns a new cluster's state after applying ops.
+func withUsers(t *testing.T, ops []byte) *topology.State {
+	t.Helper()
+	s, fx := topology.New(), new(topology.Effects)
+	if err := s.Apply(1, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 1, ops), fx); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range fx.Results[0].Ops {
+		if r.Code != topology.OK {
+			t.Fatalf("the op for %s returned %s, want OK", r.Name, r.Code)
+		}
+	}
+	return s
+}
+
+func TestPlanRestoresUsers(t *testing.T) {
+	user := func(name, salt string, tags ...string) topology.User {
+		return topology.User{Name: name, PasswordHash: topology.HashPassword([]byte(salt), "secret"), Tags: tags}
+	}
+	root, guest := user("root", "1", topology.Administrator), user(topology.Guest, "2")
+	for _, r := range []struct {
+		what        string
+		wanted, now []byte
+		by          string
+		users       string // names of the users that the plan should write, in order
+		dropsGuest  bool
+		conflict    string
+	}{
+		{what: "guest is the only user", by: "guest"},
+		{what: "guest is no longer an administrator", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
+		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
+		{what: "the restoring user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
+		{what: "another user exists with a different salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
+		{what: "guest was changed in the target cluster", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
+	} {
+		now := withUsers(t, r.now)
+		p := compare(withUsers(t, r.wanted), now, r.by)
+		var names []string
+		var ops []byte
+		for _, u := range p.users {
+			names = append(names, u.Name)
+			ops = topology.AppendPutUser(ops, u)
+		}
+		if !slices.Equal(names, strings.Fields(r.users)) || p.dropsGuest != r.dropsGuest {
+			t.Errorf("%s: the plan writes the users %q with dropsGuest = %v; want %q, %v", r.what, names, p.dropsGuest, r.users, r.dropsGuest)
+		}
+		if all := strings.Join(p.conflicts, "; "); (all == "") != (r.conflict == "") || !strings.Contains(all, r.conflict) {
+			t.Errorf("%s: the conflicts are %q, want %q", r.what, all, r.conflict)
+		}
+		if p.dropsGuest {
+			ops = topology.AppendDeleteUser(ops, topology.Guest)
+		}
+		fx := new(topology.Effects)
+		if err := now.Apply(2, topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 2, ops), fx); err != nil {
+			t.Fatal(err)
+		}
+		for _, result := range fx.Results[0].Ops {
+			if result.Code != topology.OK {
+				t.Errorf("%s: the op for %s returned %s, want OK", r.what, result.Name, result.Code)
+			}
+		}
+	}
+}
+
+func TestPlanRestoresRules(t *testing.T) {
+	vhost, user := topology.LimitOf{Name: "/"}, topology.LimitOf{User: true, Name: topology.Guest}
+	backup := topology.AppendPutLimit(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 5), user, topology.MaxChannels, 7)
+	backup = topology.AppendPutParameter(topology.AppendPutParameter(backup, topology.Parameter{Name: "g", Value: "1"}), topology.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: "{}"})
+	backup = topology.AppendPutTopicPermission(backup, topology.TopicPermission{User: topology.Guest, Vhost: "/", Exchange: "x", Write: "a"})
+	wanted := withUsers(t, backup)
+	for _, r := range []struct {
+		what      string
+		now       []byte
+		new, kept int
+		conflicts int
+	}{
+		{what: "no rule exists yet", new: 5},
+		{what: "all rules exist already", now: backup, kept: 5},
+		{
+			what: "three rules exist with different values", conflicts: 3, new: 2,
+			now: topology.AppendPutTopicPermission(topology.AppendPutParameter(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 6), topology.Parameter{Name: "g", Value: "2"}), topology.TopicPermission{User: topology.Guest, Vhost: "/", Exchange: "x"}),
+		},
+	} {
+		p := &plan{}
+		p.compareRules(wanted, withUsers(t, r.now), "root")
+		if p.queues = []*topology.Queue{{Vhost: "/"}}; r.now != nil {
+			p.findFull(withUsers(t, topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 0)))
+			r.conflicts++
+		}
+		made := len(p.rules.limits) + len(p.rules.parameters) + len(p.rules.topics)
+		if made != r.new || p.kept != r.kept || len(p.conflicts) != r.conflicts {
+			t.Errorf("%s: the plan creates %d rules, keeps %d and has the conflicts %q; want %d created, %d kept and %d conflicts", r.what, made, p.kept, p.conflicts, r.new, r.kept, r.conflicts)
+		}
+	}
+}
+
+func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
+	state := func(revised bool) *topology.State {
+		ops, err := topology.AppendPutPolicy(nil, &topology.Policy{
+			Vhost: "/", Name: "p", Pattern: ".", ApplyTo: "all", Revised: revised,
+			Definition: map[string]any{"max-length": int64(3), "queue-leader-locator": "balanced"},
+		})
+		if err == nil {
+			ops, err = topology.AppendDeclareQueue(ops, &topology.Queue{ID: 1, Vhost: "/", Name: "q", Durable: true, Type: "classic"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return withUsers(t, ops)
+	}
+	r := &backupfile.Reader{Head: backupfile.Head{Messages: 10}, Topology: state(false)}
+	for revised, want := range map[bool]int{false: 0, true: 1} {
+		now := state(revised)
+		p := compare(r.Topology, now, "guest")
+		if err := p.findTighter(r, r.Topology, now); err != nil || len(p.conflicts) != want {
+			t.Errorf("revised = %v: the conflicts are %q (error %v), want %d", revised, p.conflicts, err, want)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package backups
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// rules holds the limits, parameters and topic permissions that a restore must create.
+type rules struct {
+	limits     []limit
+	parameters []topology.Parameter
+	topics     []topology.TopicPermission
+}
+
+type limit struct {
+	of   topology.LimitOf
+	name string
+	most int64
+}
+
+// compareRules plans the limits, parameters and topic permissions.
+func (p *plan) compareRules(wanted, now *topology.State, by string) {
+	for _, of := range wanted.Limited() {
+		there, limits := now.LimitsOf(of), wanted.LimitsOf(of)
+		for _, name := range slices.Sorted(maps.Keys(limits)) {
+			switch most, is := there[name]; {
+			case !is:
+				p.rules.limits = append(p.rules.limits, limit{of, name, limits[name]})
+			case most == limits[name]:
+				p.kept++
+			default:
+				p.conflict("%q has a different value for the limit %s", of.Name, name)
+			}
+		}
+	}
+	existing := now.Parameters()
+	for i := range existing {
+		existing[i].Owner = "" // A backup holds no owners.
+	}
+	p.rules.parameters = missing(p, wanted.Parameters(), existing, func(one topology.Parameter) string {
+		return fmt.Sprintf("parameter %q has a different value", one.Name)
+	})
+	p.rules.topics = missing(p, wanted.TopicPermissions(), now.TopicPermissions(), func(one topology.TopicPermission) string {
+		if one.User == by {
+			return ""
+		}
+		return fmt.Sprintf("user %q has a different topic permission in vhost %q", one.User, one.Vhost)
+	})
+}
+
+// ofUsers adds the ops for the user limits and topic permissions to c.
+func (r *rules) ofUsers(c *changes) {
+	for _, l := range r.limits {
+		if l.of.User {
+			c.add(topology.AppendPutLimit(c.ops, l.of, l.name, l.most), nil)
+		}
+	}
+	for _, p := range r.topics {
+		c.add(topology.AppendPutTopicPermission(c.ops, p), nil)
+	}
+}
+
+// ofVhosts adds the ops for the vhost limits and the parameters to c. It runs after the queues are
+// created, because a vhost in a backup may have more queues than the vhost's limit allows.
+func (r *rules) ofVhosts(c *changes) {
+	for _, l := range r.limits {
+		if !l.of.User {
+			c.add(topology.AppendPutLimit(c.ops, l.of, l.name, l.most), nil)
+		}
+	}
+	for _, p := range r.parameters {
+		c.add(topology.AppendPutParameter(c.ops, p), nil)
+	}
+}
+
+// findFull records a conflict for each vhost in which the restore would exceed the queue limit.
+func (p *plan) findFull(now *topology.State) {
+	for vhost, would := range base.InKeyOrder(now.QueueCountsWith(p.queues)) {
+		if most, limited := now.LimitsOf(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && would > most {
+			p.conflict("vhost %q is limited to %d queues, but would have %d", vhost, most, would)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package definitions
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// placeholder matches template variables that were not filled in.
+var placeholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{[^}]*\}\}`)
+
+func (p *plan) warnOfPlaceholder(at Position) {
+	if placeholder.MatchString(at.Name) {
+		p.warnings = append(p.warnings, at.String()+": the name looks like an unfilled template variable")
+	}
+}
+
+func (p *plan) planUsers(d *File) error {
+	err := each(p, d.Users, func(u User, at Position) string {
+		wanted := &u.User
+		existing := p.users[u.Name]
+		// The guest user's password may be replaced while it is still the default, or while guest is locked.
+		first := u.Name == p.options.New || u.Name == topology.Guest && (p.now.GuestHasDefaultPassword() || p.now.GuestIsLocked())
+		switch {
+		case existing != nil && p.options.Hash != "" && !first:
+			if u.Password == nil && !existing.SameHash(wanted) || u.Password != nil && !p.now.VerifyPassword(u.Name, *u.Password) {
+				p.warnings = append(p.warnings, at.String()+": the user exists and keeps its password; to change it, run rabbitmqctl change_password")
+			}
+			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
+		case u.Password != nil && existing != nil && p.now.User(u.Name) == existing && p.now.VerifyPassword(u.Name, *u.Password):
+			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing // A new salt would look like a change.
+		case u.Password != nil && *u.Password != "":
+			wanted.PasswordHash = metadata.HashPassword(*u.Password)
+		}
+		if problem := topology.CheckUser(wanted); problem != "" {
+			return problem
+		}
+		p.warnOfPlaceholder(at)
+		if p.keep(existing != nil && existing.SameHash(wanted) && slices.Equal(existing.Tags, wanted.Tags)) {
+			return ""
+		}
+		p.users[u.Name] = wanted
+		return ""
+	})
+	if err != nil {
+		return err
+	}
+	manages := false
+	for _, name := range slices.Sorted(maps.Keys(p.users)) {
+		u := p.users[name]
+		if manages = manages || u.Manages(); u != p.now.User(name) {
+			p.newUsers = append(p.newUsers, *u)
+		}
+	}
+	if !manages {
+		return fmt.Errorf("%w: users: this would leave no administrator: one needs a password and the tag administrator", apitypes.ErrInvalid)
+	}
+	// Put the users who can manage the broker first. Otherwise the import might demote the only
+	// manager before it has added the new ones, and the demotion would be refused.
+	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)
+	return nil
+}
+
+// ofUser checks that the user and the vhost of a definition exist. It returns a description of the
+// problem, or "" if both exist.
+func (p *plan) ofUser(at Position) string {
+	if p.users[at.Name] == nil {
+		return "no_such_user"
+	}
+	return p.inVhost(at)
+}
+
+func (p *plan) planPermissions(d *File) error {
+	there := topology.ByKey(p.now.Permissions())
+	return each(p, d.Permissions, func(wanted topology.Permission, at Position) string {
+		if problem := p.ofUser(at); problem != "" {
+			return problem
+		}
+		if problem := topology.CheckPermission(&wanted); problem != "" {
+			return problem
+		}
+		if !p.keep(there[wanted.Key()] == wanted) {
+			there[wanted.Key()] = wanted // The last duplicate wins.
+			p.permissions = append(p.permissions, wanted)
+		}
+		return ""
+	})
+}

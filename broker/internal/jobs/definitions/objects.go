@@ -1,0 +1,240 @@
+package definitions
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// The broker reserves this name prefix for objects that it creates itself.
+const reserved = "amq."
+
+// maxKey is the maximum length of an AMQP short string.
+const maxKey = 255
+
+const isReserved = "this name is reserved for the broker"
+
+// reason returns a refusal's text without the leading name of its reply code.
+func reason(refusal *amqp.Error) string {
+	_, text, _ := strings.Cut(refusal.Text, " - ")
+	return cmp.Or(text, refusal.Text)
+}
+
+// checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
+// earlier check. If refusal is not nil, checkNew returns its reason.
+func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
+	if refusal != nil {
+		return reason(refusal)
+	}
+	return cmp.Or(topology.CheckName(name), topology.CheckTable(arguments))
+}
+
+// excuse turns a refusal into a warning, if only arguments that an earlier release ignored cause the
+// refusal. rest is the result of the same check without those arguments.
+func (p *plan) excuse(at Position, refusal, rest *amqp.Error) *amqp.Error {
+	if rest == nil {
+		p.warnings = append(p.warnings, at.String()+": an argument has no effect: "+reason(refusal))
+	}
+	return rest
+}
+
+func (p *plan) checkExchange(x *topology.Exchange, at Position) *amqp.Error {
+	refusal := topology.CheckNewExchange(x)
+	if refusal == nil {
+		return nil
+	}
+	rest := *x
+	rest.Arguments = topology.WithoutOnceIgnored(x.Arguments)
+	return p.excuse(at, refusal, topology.CheckNewExchange(&rest))
+}
+
+func (p *plan) planExchanges(d *File) error {
+	return each(p, d.Exchanges, func(x topology.Exchange, at Position) string {
+		wanted := &x
+		wanted.Name = topology.StripName(x.Name)
+		if problem := p.inVhost(at); problem != "" {
+			return problem
+		}
+		if wanted.Name == "" || strings.HasPrefix(wanted.Name, reserved) {
+			p.skip(at, isReserved)
+			return ""
+		}
+		if existing := p.exchange(x.Vhost, wanted.Name); existing != nil {
+			p.skipIfDifferent(at, topology.CheckExchangeEquivalent(existing, wanted))
+			return ""
+		}
+		if problem := checkNew(p.checkExchange(wanted, at), wanted.Name, wanted.Arguments); problem != "" {
+			return problem
+		}
+		p.made++
+		p.named.exchanges[key{x.Vhost, wanted.Name}] = wanted
+		p.exchanges = append(p.exchanges, wanted)
+		if history := wanted.HistoryQueue(); history != nil {
+			p.queues = append(p.queues, history)
+		}
+		return ""
+	})
+}
+
+// exchange returns the named exchange if it will exist after the import, and otherwise nil.
+func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
+	if x := p.named.exchanges[key{vhost, exchange}]; x != nil {
+		return x
+	}
+	if x := p.now.Exchange(vhost, exchange); x != nil {
+		return x
+	}
+	if _, there := p.now.Vhost(vhost); !there { // A new vhost gets the predeclared exchanges.
+		return p.defaults.Exchange("/", exchange)
+	}
+	return nil
+}
+
+// skipIfDifferent counts an existing object as kept if it matches its definition. If the two differ,
+// it skips the definition.
+func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
+	if difference == nil {
+		p.kept++
+		return
+	}
+	p.skip(at, "the existing object is kept: "+reason(difference))
+}
+
+func (p *plan) planQueues(d *File) error {
+	return each(p, d.Queues, func(q topology.Queue, at Position) string {
+		if problem := p.inVhost(at); problem != "" {
+			return problem
+		}
+		wanted := &q
+		wanted.Name, wanted.Type = topology.StripName(q.Name), topology.QueueType(q.Arguments)
+		if strings.HasPrefix(wanted.Name, reserved) {
+			p.skip(at, isReserved)
+			return ""
+		}
+		existing := p.queue(q.Vhost, wanted.Name)
+		wanted.TakeDefaultType(p.vhosts[q.Vhost].QueueType(p.options.queueType), existing)
+		if existing != nil {
+			p.skipIfDifferent(at, topology.CheckQueueEquivalent(existing, wanted))
+			return ""
+		}
+		if problem := checkNew(p.checkQueue(wanted, at), wanted.Name, wanted.Arguments); problem != "" {
+			return problem
+		}
+		p.made++
+		p.now.WithPolicies(wanted)
+		p.named.queues[key{q.Vhost, wanted.Name}] = wanted
+		p.queues = append(p.queues, wanted)
+		return ""
+	})
+}
+
+func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
+	if quorum, given := q.Arguments[queueargs.AckQuorumKey]; given {
+		q.AckQuorum, _ = topology.AckQuorum(quorum) // CheckNewQueue refuses an invalid quorum.
+	}
+	refusal := topology.CheckNewQueue(q)
+	if refusal != nil {
+		rest := *q
+		rest.Arguments = topology.WithoutOnceIgnored(q.Arguments)
+		refusal = p.excuse(at, refusal, topology.CheckNewQueue(&rest))
+	}
+	if refusal != nil || queueargs.InMemory(q) {
+		return refusal
+	}
+	return topology.CheckAckQuorum(q, p.copies)
+}
+
+// queue returns the named queue if it exists or this import declares it, and otherwise nil.
+func (p *plan) queue(vhost, queue string) *topology.Queue {
+	if q := p.named.queues[key{vhost, queue}]; q != nil {
+		return q
+	}
+	return p.now.Queue(vhost, queue)
+}
+
+func (p *plan) planBindings(d *File) error {
+	return each(p, d.Bindings, func(b topology.Binding, at Position) string {
+		if problem := p.inVhost(at); problem != "" {
+			return problem
+		}
+		wanted := b
+		wanted.Source, wanted.Destination = topology.StripName(b.Source), topology.StripName(b.Destination)
+		from := p.exchange(b.Vhost, wanted.Source)
+		switch {
+		case wanted.Source == "":
+			p.skip(at, "every queue is bound to the default exchange")
+			return ""
+		case from == nil:
+			p.skip(at, "there is no exchange '"+wanted.Source+"'")
+			return ""
+		case b.ToExchange && (wanted.Destination == "" || p.exchange(b.Vhost, wanted.Destination) == nil):
+			p.skip(at, "there is no such exchange")
+			return ""
+		case !b.ToExchange && p.queue(b.Vhost, wanted.Destination) == nil:
+			p.skip(at, "there is no such queue")
+			return ""
+		case len(b.RoutingKey) > maxKey:
+			return fmt.Sprintf("its routing key has more than %d bytes", maxKey)
+		}
+		if refusal := topology.CheckBinding(from, &wanted); refusal != nil {
+			return reason(refusal)
+		}
+		if refusal := topology.CheckNewBinding(&wanted); refusal != nil {
+			return reason(refusal)
+		}
+		if problem := topology.CheckTable(wanted.Arguments); problem != "" {
+			return problem
+		}
+		if !p.keep(p.now.HasBinding(&wanted)) {
+			p.bindings = append(p.bindings, wanted)
+		}
+		return ""
+	})
+}
+
+// warnOfDelayedDeadLetters warns once of each dead-letter exchange in the file that is, or leads to, a
+// delayed exchange. RabbitMQ's plugin delays a dead letter there by its x-delay, and MirrorMQ does not.
+func (p *plan) warnOfDelayedDeadLetters(d *File) error {
+	sources, delayed := make(map[key][]string), []key(nil)
+	for _, x := range d.Exchanges {
+		if x.Is.Delays() {
+			delayed = append(delayed, key{x.Is.Vhost, x.Is.Name})
+		}
+		if alternate, _ := x.Is.Arguments["alternate-exchange"].(string); alternate != "" {
+			sources[key{x.Is.Vhost, alternate}] = append(sources[key{x.Is.Vhost, alternate}], x.Is.Name)
+		}
+	}
+	for _, b := range d.Bindings {
+		if to := (key{b.Is.Vhost, b.Is.Destination}); b.Is.ToExchange {
+			sources[to] = append(sources[to], b.Is.Source)
+		}
+	}
+	leadsTo := make(map[key]string)
+	for _, x := range delayed {
+		for open := []string{x.name}; len(open) > 0; open = open[1:] {
+			if from := (key{x.vhost, open[0]}); leadsTo[from] == "" {
+				leadsTo[from], open = x.name, append(open, sources[from]...)
+				delete(sources, from)
+			}
+		}
+	}
+	warn := func(at Position, exchange any) {
+		name, _ := exchange.(string)
+		if x := leadsTo[key{at.Vhost, name}]; x != "" {
+			delete(leadsTo, key{at.Vhost, name})
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: dead letters pass the delayed exchange '%s' without a delay, "+
+				"so retries would not pause: use delayed retry (docs/retries.md)", at, x))
+		}
+	}
+	for _, q := range d.Queues {
+		warn(q.At, q.Is.Arguments["x-dead-letter-exchange"])
+	}
+	for _, one := range d.Policies {
+		warn(one.At, one.Is.Definition["dead-letter-exchange"])
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package definitions
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// planParameters plans the parameters. The importing user becomes the owner of each link that the
+// import creates or changes. An unchanged link keeps its owner, or stays without one. The reason is
+// that deployments repeat their imports, and a repeat must not start a link that nobody has reviewed.
+func (p *plan) planParameters(d *File) error {
+	there := topology.ByKey(p.now.Parameters())
+	return each(p, d.Parameters, func(one topology.Parameter, at Position) string {
+		if one.Vhost != "" {
+			if problem := p.inVhost(at); problem != "" {
+				return problem
+			}
+		}
+		if problem := topology.CheckParameter(one); problem != "" {
+			return problem
+		}
+		if one.Component == topology.MoveComponent {
+			p.skip(at, "a move of messages is not a definition")
+			return ""
+		}
+		if one.Component == topology.MigrationComponent {
+			p.skip(at, "a migration is not a definition")
+			return ""
+		}
+		if problem := links.CheckNotHidden(one); problem != "" {
+			p.skip(at, problem)
+			return ""
+		}
+		if links.IsComponent(one.Component) && p.rules.level >= topology.LinkLevel {
+			one.Owner = cmp.Or(p.options.By, topology.Operator)
+		}
+		if old := there[one.Key()]; p.keep(sameJSON(old.Value, one.Value)) {
+			if old.Owner == "" && one.Owner != "" {
+				p.warnings = append(p.warnings, fmt.Sprintf("%s: the %s has no owner, and stays stopped until an administrator restarts it", at, one.Component))
+			}
+			return ""
+		}
+		there[one.Key()] = one // If the file has the same parameter twice, the last one wins.
+		if why := whyIdle(one); why != "" {
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run%s", at, one.Component, why))
+		}
+		p.rules.parameters = append(p.rules.parameters, one)
+		return ""
+	})
+}
+
+// whyIdle returns the reason why a parameter has no effect, as a suffix for the warning. It returns ""
+// if no warning is due.
+// An invalid link does not fail the import, because older releases stored and exported such links.
+func whyIdle(one topology.Parameter) string {
+	switch problem := links.Check(one, true); { // Only administrators import.
+	case one.Component == "":
+		return ""
+	case !links.IsComponent(one.Component):
+		return ": MirrorMQ does not have this component"
+	case problem != "":
+		return ": " + problem
+	case one.Owner == "":
+		return ": " + links.ErrOldBrokers.Error()
+	}
+	return ""
+}
+
+// sameJSON reports whether two texts hold the same value, whatever their escapes and order of keys.
+func sameJSON(a, b string) bool {
+	decode := func(text string) (value any, ok bool) {
+		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder.UseNumber()
+		err := decoder.Decode(&value)
+		return value, err == nil
+	}
+	first, ok := decode(a)
+	second, _ := decode(b)
+	return ok && reflect.DeepEqual(first, second)
+}
+
+// HasLinks reports whether the file defines shovels or federation links.
+func (d *File) HasLinks() bool {
+	return slices.ContainsFunc(d.Parameters, func(one Defined[topology.Parameter]) bool { return links.IsComponent(one.Is.Component) })
+}

@@ -1,0 +1,135 @@
+// Package definitions imports vhosts, users, queues and other objects from a definitions file as
+// exported by RabbitMQ. Package broker/internal/api/httpserver parses the format. An import has three steps:
+//
+//  1. Compare the file with the current topology (see plan). An invalid object fails the import,
+//     and the error names that object.
+//  2. Create the new queues in their groups, where clients can't see them yet.
+//  3. Send everything else to the topology in one submission, which is applied atomically.
+//
+// A concurrent change behaves as if it had happened before or after the import. For example, a
+// queue that a client declares meanwhile stays unchanged.
+package definitions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Config holds a Store's dependencies on the rest of the broker.
+type Config struct {
+	Metadata *metadata.Store
+	// Copies returns the current number of copies of each queue group.
+	Copies func() int
+	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
+	DefaultQueueType string
+	Logger           *slog.Logger
+}
+
+// Store imports definitions.
+type Store struct{ Config }
+
+func New(c Config) *Store { return &Store{c} }
+
+// Options say how definitions are imported.
+type Options struct {
+	// By is the name of the user who gets full access to new vhosts and who owns new links. If the
+	// name is empty, topology.Operator owns the links.
+	By string
+	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
+	// the topology. In such an import, existing users keep their passwords.
+	Hash string
+	// New is the name of a user that was just created. The import may still replace that user's password.
+	New string
+	// SkipInvalid leaves out invalid objects, and imports the rest. Imported.LeftOut lists those objects,
+	// together with the ones that Imported.Passed would list.
+	SkipInvalid bool
+	// DryRun returns the result of the import, but changes nothing.
+	DryRun bool
+
+	queueType string // Config.DefaultQueueType
+}
+
+// Import applies the definitions atomically. After an error other than apitypes.ErrInvalid or apitypes.ErrRefused,
+// the import may still take effect later.
+func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.Imported, err error) {
+	if err := s.Metadata.CatchUp(ctx); err != nil {
+		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
+	}
+	var p *plan
+	o.queueType = s.DefaultQueueType
+	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.Copies(), s.Metadata.FormatLevel()) })
+	if err != nil {
+		return done, err
+	}
+	level := s.Metadata.FormatLevel()
+	if err := cmp.Or(topology.CheckPolicyLevel(level, p.policies...), topology.CheckExchangeLevel(level, p.exchanges...)); err != nil {
+		return done, fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	}
+	if o.DryRun {
+		return p.result(), nil
+	}
+	if !p.isEmpty() {
+		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
+		if err != nil {
+			return done, err
+		}
+		if err := s.checkResults(ctx, results, o); err != nil {
+			return done, err
+		}
+	}
+	s.report(p)
+	return p.result(), nil
+}
+
+// checkResults returns an error if a concurrent change made an op fail. It is not an error if a vhost
+// was deleted concurrently: its objects vanish as if the vhost had been deleted after the import.
+func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o Options) error {
+	for _, r := range results {
+		switch r.Code {
+		case topology.InUse, topology.Refused, topology.Invalid, topology.Full:
+		default:
+			continue
+		}
+		if o.Hash != "" { // Clear the hash, so that the next start retries the import.
+			if _, err := s.Metadata.Change(ctx, topology.AppendNoteDefinitions(raftgroup.TakeOps(), "")); err != nil {
+				return err
+			}
+		}
+		return fmt.Errorf("%w: %s: %s: it was changed during the import; everything else took effect: import the file again", apitypes.ErrRefused, r.Name, r.Code)
+	}
+	return nil
+}
+
+func notNil(list []string) []string {
+	if list == nil {
+		return []string{}
+	}
+	return list
+}
+
+// maxReported bounds the objects listed in one log line.
+const maxReported = 20
+
+// report logs the skipped objects and the warnings.
+func (s *Store) report(p *plan) {
+	var leftOut []string
+	for _, one := range p.leftOut {
+		leftOut = append(leftOut, one.String())
+	}
+	for _, kind := range []struct {
+		says string
+		list []string
+	}{{"definitions were skipped", p.skipped}, {"definitions were left out", leftOut}, {"definitions took effect, with warnings", p.warnings}} {
+		if n := len(kind.list); n > 0 {
+			s.Logger.Warn(kind.says, "number", n, "objects", strings.Join(kind.list[:min(n, maxReported)], "; "))
+		}
+	}
+}

@@ -1,0 +1,47 @@
+package links
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+const (
+	// The engine retries a link's Spec.CleanUp until cleanUpPatience has passed. The pause between
+	// tries doubles up to cleanUpTimeout, which also limits each try.
+	cleanUpPatience = time.Hour
+	cleanUpTimeout  = time.Minute
+)
+
+// cleanUpAfter starts the Spec.CleanUp of a runner that has ended, if its link was removed or changed.
+// A link that only restarts, or moves to another broker, keeps what it has declared.
+func (e *Engine) cleanUpAfter(ctx context.Context, r *runner, v *view) {
+	if r.CleanUp == nil || v == nil {
+		return
+	}
+	if now := v.byID[r.ID]; now == nil || now.Settings != r.Settings {
+		e.cleanUps.Go(func() { e.cleanUp(ctx, r) })
+	}
+}
+
+func (e *Engine) cleanUp(ctx context.Context, r *runner) {
+	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config}
+	a.Update(func(l *apitypes.Link) { *l = r.Describe })
+	end := time.Now().Add(cleanUpPatience)
+	for pause := minReconnectDelay; ; pause = min(2*pause, cleanUpTimeout) {
+		try, cancel := context.WithTimeout(ctx, cleanUpTimeout)
+		err := e.host.Replica.CatchUp(try) // An outdated topology may lack a link that was defined again.
+		if err == nil {
+			err = Guard(r.logger, func() error { return r.CleanUp(try, a) })
+		}
+		if cancel(); err == nil {
+			return
+		}
+		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
+			r.logger.Warn("a removed link may have left a queue at its upstream; delete that queue if no link uses it", "err", err)
+			return
+		}
+	}
+}

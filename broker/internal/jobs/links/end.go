@@ -1,0 +1,287 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// maxName is the length of an AMQP short string, which holds the names of queues and exchanges.
+const maxName = 255
+
+// MigrationConnection is the name that a migration gives its connections, on both sides.
+const MigrationConnection = "MirrorMQ migration"
+
+// MigrationPrefix begins the name of every queue, exchange and consumer that a migration makes for itself.
+const MigrationPrefix = "mirrormq.migration."
+
+// End is a link's AMQP 0-9-1 connection to one broker.
+type End struct {
+	// Connection.Properties holds the broker's server properties.
+	Connection *amqp.Connection
+	// Channel is for declarations. A pump, which passes on the messages, opens channels of its own.
+	Channel *amqp.Channel
+	URI     string // the URI that answered, without secrets
+	Vhost   string
+	User    string
+	Local   bool // whether the connection goes to this broker, without a socket
+
+	// Shared says that several pumps use the connection at once. A pump that fails then leaves the
+	// connection open. Set the field before the first pump runs.
+	Shared bool
+
+	socket       *socket
+	stop         func() bool // cancels socket.closeAfter
+	watchBlocked sync.Once
+	blocked      atomic.Value // holds the result of the method Blocked
+}
+
+// Blocked says why an alarm of the broker blocks the pumps that publish at this end, or returns "".
+func (e *End) Blocked() string {
+	reason, _ := e.blocked.Load().(string)
+	return reason
+}
+
+// Dial connects to one of the URIs, and tries them in random order. A URI without a host names this
+// cluster; such an end has the rights of the link's owner. A URI without a vhost names "/" for a
+// shovel, and the link's own vhost for the other kinds, as in RabbitMQ.
+//
+// The caller must close the End. Once ctx has ended, every call on the End returns within closeTimeout.
+func (a *Attempt) Dial(ctx context.Context, uris []string) (*End, error) {
+	return dialAny(ctx, uris, a.dial)
+}
+
+// DialVhost is like Dial, but connects to the given vhost, whichever vhost the URIs name.
+func (a *Attempt) DialVhost(ctx context.Context, uris []string, vhost string) (*End, error) {
+	return dialAny(ctx, uris, func(ctx context.Context, e *endpoint) (*End, error) {
+		e.vhost = vhost
+		return a.dial(ctx, e)
+	})
+}
+
+// dialAny returns the first connection that succeeds. Its error lists the failures in a fixed order,
+// so that the engine recognizes a repeated error.
+func dialAny[T any](ctx context.Context, uris []string, dial func(context.Context, *endpoint) (*T, error)) (*T, error) {
+	var failures []string
+	for _, i := range rand.Perm(len(uris)) {
+		e, err := parseURI(uris[i])
+		if err != nil {
+			return nil, fmt.Errorf("invalid URI: %w", err)
+		}
+		end, err := dial(ctx, e)
+		if err == nil {
+			return end, nil
+		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		failures = append(failures, fmt.Sprintf("%s: %v", e.redacted, err))
+	}
+	slices.Sort(failures)
+	return nil, errors.New(cmp.Or(strings.Join(failures, "; "), "no URI to connect to"))
+}
+
+func (a *Attempt) dial(ctx context.Context, e *endpoint) (*End, error) {
+	end := &End{URI: e.redacted, Vhost: e.vhost, User: e.user, Local: e.isLocal()}
+	if end.Vhost == "" {
+		if end.Vhost = a.ID.Vhost; a.ID.Kind == apitypes.LinkShovel {
+			end.Vhost = "/"
+		}
+	}
+	config := amqp.Config{
+		Vhost: end.Vhost, SASL: e.logins(), Heartbeat: e.heartbeat, Locale: "en_US",
+		ChannelMax: uint16(e.channelMax), FrameSize: e.frameMax,
+		Properties: amqp.Table{"product": "MirrorMQ", "connection_name": a.connectionName(), entry.LinkProperty: true},
+	}
+	if end.Local {
+		if a.ID.Kind == apitypes.LinkMigration {
+			config.Properties[entry.BridgeProperty] = true
+		}
+		end.User, config.SASL = a.Owner, []amqp.Authentication{&amqp.PlainAuth{Username: a.Owner}}
+	}
+	var err error
+	end.socket, err = a.connect(ctx, e, func(s *socket) (err error) {
+		wrapper := &headerWrapper{socket: s}
+		if end.Connection, err = amqp.Open(wrapper, config); err != nil {
+			return end.explainHandshake(err)
+		}
+		wrapper.frameMax.Store(int64(end.Connection.Config.FrameSize))
+		end.Channel, err = end.Connection.Channel()
+		return explain(err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	end.stop = end.socket.closeAfter(ctx)
+	return end, nil
+}
+
+// connect opens a socket, and runs a protocol's handshake on it within the URI's connection_timeout.
+func (a *Attempt) connect(ctx context.Context, e *endpoint, handshake func(*socket) error) (*socket, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	s, err := a.openSocket(ctx, e)
+	if err == nil {
+		stop := context.AfterFunc(ctx, func() { s.Close() })
+		if err = handshake(s); stop() && err == nil {
+			return s, nil
+		}
+		s.Close()
+	}
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("the broker did not answer within %v", e.timeout)
+	}
+	return nil, err
+}
+
+func (a *Attempt) openSocket(ctx context.Context, e *endpoint) (*socket, error) {
+	if e.isLocal() {
+		conn, err := a.Config.Connect(localAddress(a.connectionName()), a.Owner)
+		if err != nil {
+			return nil, err
+		}
+		return newSocket(conn, conn), nil
+	}
+	var config *tls.Config
+	if e.secure {
+		if e.tls.namesFiles() && a.remoteName == "" && !a.ownerIsAdministrator() {
+			return nil, errFilesNeedAdministrator
+		}
+		var err error
+		if config, err = e.tls.config(e.host); err != nil {
+			return nil, err
+		}
+	}
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", e.address())
+	if err != nil {
+		return nil, fmt.Errorf("the broker is down or unreachable: %w", explain(err))
+	}
+	if config == nil {
+		return newSocket(raw, raw), nil
+	}
+	secured := tls.Client(raw, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return nil, fmt.Errorf("TLS handshake: %w", explain(err))
+	}
+	return newSocket(secured, raw), nil
+}
+
+func (a *Attempt) ownerIsAdministrator() (is bool) {
+	a.Config.Metadata.View(func(s *topology.State) { is = hasAdministratorTag(s, a.Owner) })
+	return is
+}
+
+// connectionName is what the brokers at both ends show in their lists of connections.
+func (a *Attempt) connectionName() string {
+	if a.remoteName != "" {
+		return a.remoteName
+	}
+	if a.ID.Kind == apitypes.LinkShovel {
+		return "Shovel " + a.ID.Name
+	}
+	if a.ID.Kind == apitypes.LinkMigration {
+		return MigrationConnection
+	}
+	return fmt.Sprintf("Federation link (upstream: %s, %s: %s)", a.ID.Upstream, a.ID.Kind, a.ID.Name)
+}
+
+// localAddress stands for the client's address in a connection without a socket.
+type localAddress string
+
+// Network implements net.Addr.
+func (localAddress) Network() string { return entry.LinkNetwork }
+
+// String implements net.Addr.
+func (a localAddress) String() string { return string(a) }
+
+func (e *endpoint) logins() []amqp.Authentication {
+	var logins []amqp.Authentication
+	mechanisms := e.mechanisms
+	if len(mechanisms) == 0 {
+		mechanisms = []string{"PLAIN", "AMQPLAIN"}
+	}
+	for _, name := range mechanisms {
+		switch name {
+		case "PLAIN":
+			logins = append(logins, &amqp.PlainAuth{Username: e.user, Password: e.password})
+		case "AMQPLAIN":
+			logins = append(logins, &amqp.AMQPlainAuth{Username: e.user, Password: e.password})
+		case "EXTERNAL":
+			logins = append(logins, &amqp.ExternalAuth{})
+		}
+	}
+	return logins
+}
+
+// Close closes the connection, and waits at most closeTimeout for the broker's answer.
+func (e *End) Close() {
+	e.stop()
+	_ = e.socket.within(closeTimeout, e.Connection.Close) // The connection may have failed already.
+	e.socket.Close()
+}
+
+// closeChannel closes one channel. If the broker does not answer in time, closeChannel closes the socket.
+func (e *End) closeChannel(ch *amqp.Channel, timeout time.Duration) error {
+	if e.Shared {
+		timeout = lastAckTimeout
+	}
+	return e.socket.within(timeout, ch.Close)
+}
+
+// requireExchange returns the broker's error if an exchange is missing. A broker may forbid the question
+// and still allow a publish, so that refusal is no error.
+func (e *End) requireExchange(name string) error {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.AccessRefused) != nil {
+		return nil
+	}
+	return e.Explain(err)
+}
+
+// reopenAfter replaces the end's channel if err is a refusal with the given code, and returns that
+// refusal. Otherwise it returns nil.
+func (e *End) reopenAfter(err error, code int) *amqp.Error {
+	var refusal *amqp.Error
+	if !errors.As(err, &refusal) || refusal.Code != code {
+		return nil
+	}
+	ch, err := e.Connection.Channel()
+	if err != nil {
+		return nil
+	}
+	e.Channel = ch
+	return refusal
+}
+
+func (e *End) hasExchange(name string) (bool, error) {
+	err := e.Channel.ExchangeDeclarePassive(name, amqp.ExchangeFanout, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// findQueue returns a queue's counts, or nil if the queue does not exist.
+func (e *End) findQueue(name string) (*amqp.Queue, error) {
+	q, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	if e.reopenAfter(err, amqp.NotFound) != nil {
+		return nil, nil
+	}
+	return &q, err
+}

@@ -1,0 +1,200 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// purposeArgument marks the queues and exchanges that a link declares for its own use. A policy never
+// federates these helpers. Otherwise two clusters would federate each other's helpers without end.
+const purposeArgument = "x-internal-purpose"
+
+// renameAdvice is the last part of the errors which report that two clusters have the same name.
+const renameAdvice = "Choose a name such as east, and run this on a broker of this cluster: mirrormq rabbitmqctl set_cluster_name east"
+
+// Watcher lets a federation link wait for changes in its own cluster. metadata.Store implements it.
+type Watcher interface {
+	// AwaitNext waits until the topology is newer than the given topology.State.Applied.
+	AwaitNext(ctx context.Context, applied uint64) error
+	// AwaitDemand waits until a queue's consumers start or stop waiting for messages, and returns
+	// whether they wait. The argument known is the answer that the caller already has; AwaitDemand
+	// may also return that same answer.
+	AwaitDemand(ctx context.Context, vhost, queue string, known bool) (bool, error)
+}
+
+// federationLink brings messages from one upstream to one exchange or queue of this cluster.
+type federationLink struct {
+	upstream
+	id topology.LinkID
+	// source is the name of the exchange or the queue at the upstream.
+	source string
+	here   topology.Site
+}
+
+// planFederation returns a link for each federated exchange or queue and each of its upstreams.
+func planFederation(s *topology.State) (specs []Spec) {
+	for _, l := range federationLinks(s) {
+		specs = append(specs, l.spec())
+	}
+	return specs
+}
+
+func federationLinks(s *topology.State) (list []*federationLink) {
+	for _, c := range catalogsOf(s) {
+		here := topology.Site{Cluster: s.ClusterName(), Vhost: c.vhost}
+		if members := s.Members(); members != nil {
+			here.ClusterID = fmt.Sprintf("%016x", members.Cluster)
+		}
+		exchanges, queues := s.Federated(c.vhost)
+		for _, x := range exchanges {
+			if x.Name != "" && !x.Internal && x.Arguments[purposeArgument] == nil {
+				list = append(list, linksOf(topology.ExchangeLink, x.Name, here, c.chosenBy(s.ExchangePolicies(c.vhost, x.Name)))...)
+			}
+		}
+		for _, q := range queues {
+			if !q.Exclusive && q.Arguments[purposeArgument] == nil {
+				list = append(list, linksOf(topology.QueueLink, q.Name, here, c.chosenBy(q.Policies()))...)
+			}
+		}
+	}
+	return list
+}
+
+// linksOf returns the links of one exchange or queue. An upstream set may name the same upstream
+// several times, with different sources. The ids of the later links then include the source.
+func linksOf(kind, name string, here topology.Site, upstreams []upstream) (list []*federationLink) {
+	for _, u := range upstreams {
+		l := &federationLink{upstream: u, here: here, source: cmp.Or(u.exchange, name)}
+		if kind == topology.QueueLink {
+			l.source = cmp.Or(u.queue, name)
+		}
+		l.id = topology.LinkID{Vhost: here.Vhost, Kind: kind, Name: name, Upstream: u.name}
+		if slices.ContainsFunc(list, func(other *federationLink) bool { return other.name == u.name && other.source == l.source }) {
+			continue
+		}
+		if slices.ContainsFunc(list, func(other *federationLink) bool { return other.name == u.name }) {
+			l.id.Upstream = fmt.Sprintf("%s (%s)", u.name, l.source)
+		}
+		list = append(list, l)
+	}
+	return list
+}
+
+func (l *federationLink) spec() Spec {
+	spec := Spec{ID: l.id, Owner: l.owner, Settings: fmt.Sprintf("%#v", *l), ReconnectDelay: l.reconnectDelay, Problem: l.problem, OwningSet: l.set}
+	from, to := &spec.Describe.Source, &spec.Describe.Destination
+	*from = apitypes.LinkEnd{Protocol: "amqp091"}
+	*to = apitypes.LinkEnd{Protocol: "local", URI: localURI(l.id.Vhost)}
+	if len(l.uris) > 0 {
+		from.URI = RedactURI(l.uris[0])
+	}
+	if l.id.Kind == topology.QueueLink {
+		from.Queue, from.ConsumerTag, to.Queue, spec.Run = l.source, l.consumerTag, l.id.Name, l.runQueue
+	} else {
+		from.Exchange, to.Exchange, spec.Run = l.source, l.id.Name, l.runExchange
+		if !l.keepsResources {
+			spec.CleanUp = l.cleanUp
+		}
+	}
+	return spec
+}
+
+// dialBoth connects to the upstream and to this cluster. The caller must close both ends.
+func (l *federationLink) dialBoth(ctx context.Context, a *Attempt) (from, to *End, err error) {
+	if err := l.checkTrust(a); err != nil {
+		return nil, nil, err
+	}
+	if from, err = a.Dial(ctx, l.uris); err != nil {
+		return nil, nil, atSource(err)
+	}
+	if err = l.checkUpstreamSite(siteOf(from)); err == nil {
+		to, err = a.Dial(ctx, []string{localURI(l.id.Vhost)})
+		err = atDestination(err)
+	}
+	if err != nil {
+		from.Close()
+		return nil, nil, err
+	}
+	a.Update(func(status *apitypes.Link) { status.Source.URI = from.URI })
+	return from, to, nil
+}
+
+// siteOf returns the site that an end is connected to.
+func siteOf(e *End) topology.Site {
+	site := topology.Site{Vhost: e.Vhost}
+	site.Cluster, _ = e.Connection.Properties["cluster_name"].(string)
+	site.ClusterID, _ = e.Connection.Properties[entry.ClusterIDProperty].(string)
+	return site
+}
+
+// checkUpstreamSite refuses an upstream with which the link would lose or double messages.
+func (l *federationLink) checkUpstreamSite(there topology.Site) error {
+	if l.id.Kind == topology.ExchangeLink && there.Cluster == l.here.Cluster && there.ClusterID != l.here.ClusterID {
+		return fmt.Errorf("this cluster and its upstream are both named %q, but each cluster needs a name of its own. %s", there.Cluster, renameAdvice)
+	}
+	if there.ClusterID == l.here.ClusterID && there.Vhost == l.here.Vhost && l.source == l.id.Name {
+		return fmt.Errorf("the upstream is this same %s: name another cluster or vhost in the upstream's uri", l.id.Kind)
+	}
+	return nil
+}
+
+// checkTrust refuses trust-user-id unless the owner may publish under other users' names. Without this
+// check the link could not keep the user ids.
+func (l *federationLink) checkTrust(a *Attempt) (err error) {
+	a.Config.Metadata.View(func(s *topology.State) {
+		if u := s.Actor(a.Owner); l.trustUserID && u != nil && !u.HasTag("impersonator") {
+			err = fmt.Errorf("trust-user-id needs an owner with the tag impersonator. Run: mirrormq rabbitmqctl set_user_tags %s",
+				strings.Join(slices.Concat([]string{a.Owner}, u.Tags, []string{"impersonator"}), " "))
+		}
+	})
+	return err
+}
+
+// pump returns a pump with the upstream's settings. For the argument rewrite, see Pump.Rewrite. The pump
+// may replace its destination, so the caller must close Pump.To in the end.
+func (l *federationLink) pump(a *Attempt, from, to *End, queue string, rewrite func(*amqp.Delivery, *Outgoing) bool) *Pump {
+	p := &Pump{
+		From: from, To: to, Queue: queue, ConsumerTag: l.consumerTag, Prefetch: l.prefetch, AckMode: l.ackMode,
+		cautious: true, oneExchange: true,
+		TrustsUserID: l.trustUserID, // See checkTrust.
+		Rewrite: func(d *amqp.Delivery, out *Outgoing) bool {
+			if !l.trustUserID {
+				out.UserId = ""
+			}
+			return rewrite(d, out)
+		},
+	}
+	p.reconnectDelay, p.redial = l.reconnectDelay, func(ctx context.Context) (destination, error) {
+		to, err := a.Dial(ctx, []string{localURI(l.id.Vhost)})
+		if err != nil {
+			return nil, err
+		}
+		p.To.Close()
+		p.To = to
+		return p.openDestination(a)
+	}
+	return p
+}
+
+// together runs two functions until one returns. It then cancels the other, waits for it, and returns
+// the first result.
+func (a *Attempt) together(ctx context.Context, f, g func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	results := make(chan error, 2)
+	for _, part := range []func(context.Context) error{f, g} {
+		go func() { results <- Guard(a.Config.Logger, func() error { return part(ctx) }) }()
+	}
+	first := <-results
+	cancel()
+	<-results
+	return first
+}

@@ -1,0 +1,145 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// cleanUp deletes the upstream queue and the internal exchanges of an exchange link that was removed
+// or changed. It keeps them if a current link still uses that queue.
+func (l *federationLink) cleanUp(ctx context.Context, a *Attempt) error {
+	if slices.ContainsFunc(l.successors(a), l.sharesQueueWith) {
+		return nil
+	}
+	if err := l.deleteUpstreamQueue(ctx, a); err != nil {
+		return fmt.Errorf("the queue that begins with 'federation: %s -> %s': %w", l.source, l.here.Cluster, err)
+	}
+	return nil
+}
+
+// successors returns the current links that have the same source exchange and the same destination
+// exchange as this link.
+func (l *federationLink) successors(a *Attempt) (list []*federationLink) {
+	a.Config.Metadata.View(func(s *topology.State) { list = federationLinks(s) })
+	return slices.DeleteFunc(list, func(next *federationLink) bool {
+		return next.id.Vhost != l.id.Vhost || next.id.Kind != l.id.Kind || next.id.Name != l.id.Name || next.source != l.source && next.problem == ""
+	})
+}
+
+// sharesQueueWith reports whether a successor needs the link's queue, as far as the settings show. If
+// an upstream's settings have become invalid, its queue is kept, because somebody will probably
+// correct the settings.
+func (l *federationLink) sharesQueueWith(next *federationLink) bool {
+	if next.problem != "" {
+		return next.name == l.name
+	}
+	return next.here.Cluster == l.here.Cluster && slices.ContainsFunc(next.uris, func(uri string) bool {
+		return slices.ContainsFunc(l.uris, func(old string) bool { return RedactURI(old) == RedactURI(uri) })
+	})
+}
+
+func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *Attempt) error {
+	from, err := a.Dial(ctx, l.uris)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if l.checkUpstreamSite(siteOf(from)) != nil {
+		return nil // The link has declared nothing there.
+	}
+	queue := l.upstreamQueue(from.Vhost)
+	if found, err := from.findQueue(queue); found == nil || err != nil {
+		return from.Explain(err)
+	}
+	if err := l.checkNamesake(from, queue); errors.Is(err, errNamesake) {
+		return nil // The queue belongs to the other cluster.
+	} else if err != nil {
+		return from.Explain(err)
+	}
+	next, err := l.successorAt(ctx, a, siteOf(from))
+	switch {
+	case err != nil:
+		return err
+	case next == nil:
+		err = from.Explain(deleteInternalExchanges(from, queue))
+	case next.upstreamQueue(from.Vhost) == queue:
+		return nil
+	default:
+		err = l.handOver(ctx, a, from, next)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = from.Channel.QueueDelete(queue, false, false, false)
+	return from.Explain(err)
+}
+
+// successorAt returns a successor whose URIs lead to the given site, or nil. Different URIs may lead to
+// the same cluster, so it connects to find out.
+func (l *federationLink) successorAt(ctx context.Context, a *Attempt, site topology.Site) (*federationLink, error) {
+	for _, next := range l.successors(a) {
+		if l.sharesQueueWith(next) {
+			return l, nil // The link has come back in the meantime.
+		}
+		if next.owner == "" || next.problem != "" {
+			continue
+		}
+		end, err := (&Attempt{ID: next.id, Owner: next.owner, Config: a.Config}).Dial(ctx, next.uris)
+		if err != nil && (next.name == l.name || ctx.Err() != nil) {
+			return nil, err // The waiting messages must not be lost because of a typo in the new URI.
+		}
+		if err == nil {
+			there := siteOf(end)
+			if end.Close(); there.Is(site) {
+				return next, nil
+			}
+		}
+	}
+	return nil, nil
+}
+
+// handOver empties the link's queue after this cluster was renamed. The successor's queue has a
+// different name. Messages that arrive while both queues are bound are forwarded twice.
+func (l *federationLink) handOver(ctx context.Context, a *Attempt, from *End, next *federationLink) error {
+	found, err := from.findQueue(next.upstreamQueue(from.Vhost))
+	if err != nil {
+		return from.Explain(err)
+	}
+	if found == nil || found.Consumers == 0 { // A link consumes only after it has made its bindings.
+		return errors.New("the link under the cluster's new name does not run yet")
+	}
+	queue := l.upstreamQueue(from.Vhost)
+	if err := deleteInternalExchanges(from, queue); err != nil {
+		return from.Explain(err)
+	}
+	if found, err = from.findQueue(queue); found == nil || err != nil {
+		return from.Explain(err)
+	}
+	if found.Consumers > 0 {
+		return errors.New("the queue still has a consumer, which may hold messages")
+	}
+	if found.Messages == 0 {
+		return nil
+	}
+	to, err := a.Dial(ctx, []string{localURI(l.id.Vhost)})
+	if err != nil {
+		return err
+	}
+	pump := l.exchangePump(a, from, to, queue)
+	defer func() { pump.To.Close() }()
+	pump.Limit = found.Messages
+	return pump.Run(ctx, a)
+}
+
+func deleteInternalExchanges(e *End, queue string) error {
+	for _, suffix := range suffixes {
+		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), false, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package links
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// linkPriority is the priority of a queue link's consumer. The upstream serves its own consumers
+// first, and does not count the link as demand for its own links.
+const linkPriority = -1
+
+// runQueue makes one attempt of a queue link. The link consumes only while the federated queue has
+// demand. Without demand, the link holds two idle connections, and waits for the queue's leader.
+func (l *federationLink) runQueue(ctx context.Context, a *Attempt) error {
+	from, to, err := l.dialBoth(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	pump := l.pump(a, from, to, l.source, func(d *amqp.Delivery, out *Outgoing) bool {
+		recordVisit(d, out, from.URI, l.source)
+		out.ToQueue(l.id.Name)
+		return true
+	})
+	defer func() { pump.To.Close() }()
+	if err := l.ensureSourceQueue(a, from); err != nil {
+		return atSource(from.Explain(err))
+	}
+	a.Running(newOnce(a, from.Connection.Properties, to.Connection.Properties, l.ackMode == OnConfirm).active)
+	pump.ConsumerArguments = amqp.Table{"x-priority": int64(linkPriority)}
+	pump.mover.applies = func() (deduplicates bool) {
+		a.Config.Metadata.View(func(s *topology.State) {
+			q := s.Queue(l.id.Vhost, l.id.Name)
+			deduplicates = q != nil && q.Deduplication().Header != ""
+		})
+		return deduplicates
+	}
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	pump.resume = func() error { return l.awaitTurn(watching, a, pump, &watchers) }
+	for err == nil {
+		if err = pump.resume(); err == nil {
+			err = pump.Run(ctx, a)
+		}
+	}
+	return err
+}
+
+// awaitTurn waits for demand, and sets the pump's Until to the end of that demand.
+func (l *federationLink) awaitTurn(ctx context.Context, a *Attempt, pump *Pump, watchers *sync.WaitGroup) error {
+	err := a.together(ctx,
+		func(ctx context.Context) error { return l.awaitDemand(ctx, a, true) },
+		func(ctx context.Context) error { return awaitFailure(ctx, pump.From, pump.To) })
+	if err != nil {
+		return err
+	}
+	satisfied := make(chan struct{})
+	pump.Until = satisfied
+	watchers.Go(func() {
+		defer close(satisfied)
+		// After an error the pump stops, and the next wait reports the error.
+		_ = Guard(a.Config.Logger, func() error { return l.awaitDemand(ctx, a, false) })
+	})
+	return nil
+}
+
+// ensureSourceQueue declares the source queue if it is missing, with the federated queue's settings.
+func (l *federationLink) ensureSourceQueue(a *Attempt, from *End) error {
+	if found, err := from.findQueue(l.source); found != nil || err != nil {
+		return err
+	}
+	var q *topology.Queue
+	a.Config.Metadata.View(func(s *topology.State) { q = s.Queue(l.id.Vhost, l.id.Name) })
+	if q == nil {
+		return fmt.Errorf("the federated queue '%s' was deleted", l.id.Name)
+	}
+	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, ClientTable(q.Arguments))
+	return err
+}
+
+// awaitDemand waits until the federated queue has demand, or, if wanted is false, until it has none.
+func (l *federationLink) awaitDemand(ctx context.Context, a *Attempt, wanted bool) error {
+	for {
+		if demand, err := a.Config.Watcher.AwaitDemand(ctx, l.id.Vhost, l.id.Name, !wanted); err != nil || demand == wanted {
+			return err
+		}
+	}
+}
+
+// awaitFailure waits until ctx ends or a connection is lost.
+func awaitFailure(ctx context.Context, from, to *End) error {
+	select {
+	case <-from.socket.closed:
+		return atSource(from.Explain(errConnectionLost))
+	case <-to.socket.closed:
+		return atDestination(to.Explain(errConnectionLost))
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// recordVisit adds the source queue to a message's header x-received-from. A message may pass a link
+// many times, so each queue has one table, which counts the visits.
+func recordVisit(d *amqp.Delivery, out *Outgoing, uri, queue string) {
+	hops := tablesIn(d.Headers[topology.ReceivedFromHeader])
+	if len(hops) == 0 {
+		out.SetHeader("x-original-exchange", d.Exchange)
+		out.SetHeader("x-original-routing-key", d.RoutingKey)
+	}
+	var visits int64
+	hops = slices.DeleteFunc(hops, func(item any) bool {
+		hop := item.(amqp.Table)
+		same := hop["uri"] == uri && hop["queue"] == queue
+		if same {
+			visits, _ = codec.Integer(hop["visit-count"])
+		}
+		return same
+	})
+	newest := amqp.Table{"uri": uri, "queue": queue, "redelivered": d.Redelivered, "visit-count": visits + 1}
+	out.SetHeader(topology.ReceivedFromHeader, append([]any{newest}, hops...))
+}

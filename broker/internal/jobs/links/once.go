@@ -1,0 +1,146 @@
+package links
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// These headers are instructions for the broker to which a message is published.
+const (
+	producerHeader  = "x-producer"
+	sequenceHeader  = "x-producer-sequence"
+	ackQuorumHeader = "x-ack-quorum"
+)
+
+// idsPerProducer is how many message ids share one producer name. It does not exceed a producer's
+// window, so the destination never refuses a message as too old, however late the message comes.
+const idsPerProducer = queue.ProducerWindow
+
+// once is a set of hooks that make the publishes of one attempt idempotent. It derives each
+// publish's producer and sequence number from the message's entry.Identity, so every broker that
+// runs the link sends the same values. If two different messages got the same values, one would be
+// lost as a duplicate. So a message without a trusted identity gets no producer, and may arrive
+// twice.
+//
+// The pump calls consumerArguments before it consumes. For each message it calls take before any
+// rewriting, and mark just before the publish. Only one goroutine may call take and mark.
+type once struct {
+	// active is set if the link passes messages exactly once.
+	active bool
+	// scope holds the link's identity and its destination. A group detects duplicates across all its
+	// queues, so a message that goes to another destination needs another producer.
+	scope string
+	// producer is the producer name for one origin and one block of idsPerProducer message ids. It is
+	// kept for the next message.
+	producer string
+	origin   []byte
+	block    entry.MessageID
+}
+
+// stamp is a publish's producer and sequence number. The zero value means none.
+type stamp struct {
+	producer string
+	sequence int64
+}
+
+// newOnce returns the hooks for an attempt. source and destination are the server properties of the
+// two ends. If confirms is true, the link acks a message only after the destination confirmed it.
+func newOnce(a *Attempt, source, destination amqp.Table, confirms bool) *once {
+	var to apitypes.LinkEnd
+	a.Update(func(l *apitypes.Link) { to = l.Destination })
+	return &once{
+		active: confirms && hasCapability(source, entry.IdentityCapability) && hasCapability(destination, entry.LinkProducerCapability),
+		scope:  fmt.Sprintf("%q", []string{a.ID.Vhost, a.ID.Kind, a.ID.Name, a.ID.Upstream, to.Queue, to.Exchange, to.RoutingKey}),
+	}
+}
+
+func hasCapability(serverProperties amqp.Table, name string) bool {
+	capabilities, _ := serverProperties["capabilities"].(amqp.Table)
+	return capabilities[name] == true
+}
+
+// consumerArguments returns the arguments of basic.consume. It does not change the given table.
+func (o *once) consumerArguments(given amqp.Table) amqp.Table {
+	if !o.active {
+		return given
+	}
+	arguments := amqp.Table{}
+	maps.Copy(arguments, given)
+	arguments[entry.IdentityKey] = true
+	return arguments
+}
+
+// take removes the identity from a delivery's headers, and returns the stamp for its publish. Unless
+// the link asked the source for identities, the header comes from a publisher and is ignored.
+func (o *once) take(headers amqp.Table) stamp {
+	identity, _ := headers[entry.IdentityKey].([]byte)
+	delete(headers, entry.IdentityKey)
+	origin, id, ok := entry.CutIdentity(identity)
+	if !o.active || !ok {
+		return stamp{}
+	}
+	if block := id / idsPerProducer; block != o.block || !bytes.Equal(origin, o.origin) {
+		o.origin, o.block = append(o.origin[:0], origin...), block
+		sum := sha256.Sum256(append([]byte(o.scope), origin...))
+		o.producer = fmt.Sprintf("%s%x/%x", entry.LinkProducerPrefix, sum[:16], uint64(block))
+	}
+	return stamp{o.producer, int64(id%idsPerProducer) + 1}
+}
+
+// mover marks messages as moved, so that a deduplicating queue takes them although it knows their keys.
+// The mark is a part of the producer's name.
+type mover struct {
+	applies func() bool // reports whether the destination deduplicates now; nil means never
+	// A message without an identity gets the next sequence number of a producer with a random name.
+	last stamp
+}
+
+// mark returns the stamp for a message, in place of s.
+func (m *mover) mark(s stamp) stamp {
+	if m.applies == nil || !m.applies() {
+		return s
+	}
+	if s.sequence == 0 {
+		if m.last.sequence%idsPerProducer == 0 {
+			m.last = stamp{producer: entry.LinkProducerPrefix + rand.Text()}
+		}
+		m.last.sequence++
+		s = m.last
+	}
+	s.producer += entry.MovedProducerSuffix
+	return s
+}
+
+// mark returns the headers to publish, and may change the given table. Every link must call mark,
+// even a link that is not exactly once. The producer and ack quorum headers that a message arrives
+// with were meant for the source. They could make the destination drop the message, or refuse it
+// for ever:
+//   - All publishes of a link have one user, so the producers of different users would collide. A
+//     message that comes late would also lie below its producer's window.
+//   - A numeric ack quorum may exceed the destination's number of copies.
+func (o *once) mark(headers amqp.Table, s stamp) amqp.Table {
+	switch quorum, _ := headers[ackQuorumHeader].(string); quorum {
+	case "leader", "majority", "all":
+	default:
+		delete(headers, ackQuorumHeader)
+	}
+	if s.sequence == 0 {
+		delete(headers, producerHeader)
+		delete(headers, sequenceHeader)
+		return headers
+	}
+	if headers == nil {
+		headers = make(amqp.Table, 2)
+	}
+	headers[producerHeader], headers[sequenceHeader] = s.producer, s.sequence
+	return headers
+}

@@ -1,0 +1,64 @@
+package links
+
+import (
+	"maps"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+func serverWith(capabilities ...string) amqp.Table {
+	table := amqp.Table{"publisher_confirms": true}
+	for _, name := range capabilities {
+		table[name] = true
+	}
+	return amqp.Table{"broker": "MirrorMQ", "capabilities": table}
+}
+
+func TestExactlyOnceNeedsBothEndsAndConfirms(t *testing.T) {
+	current, older := serverWith(entry.IdentityCapability, entry.LinkProducerCapability), serverWith()
+	for _, c := range []struct {
+		name                string
+		source, destination amqp.Table
+		confirms, want      bool
+	}{
+		{"two current brokers", current, current, true, true},
+		{"a source of an older release", older, current, true, false},
+		{"a destination of an older release", current, older, true, false},
+		{"servers without properties", nil, nil, true, false},
+		{"no confirms", current, current, false, false},
+	} {
+		o := newOnce(new(Attempt), c.source, c.destination, c.confirms)
+		headers := amqp.Table{
+			entry.IdentityKey: entry.Identity{Queue: 1, Message: 1}.Append(nil),
+			producerHeader:    "a client's", sequenceHeader: int64(9), ackQuorumHeader: int32(5), "kept": true,
+		}
+		headers = o.mark(headers, o.take(headers))
+		want := amqp.Table{"kept": true}
+		if c.want {
+			want[producerHeader], want[sequenceHeader] = o.producer, int64(2)
+		}
+		if asks := o.consumerArguments(nil) != nil; o.active != c.want || asks != c.want || !maps.Equal(headers, want) {
+			t.Errorf("%s: exactly-once active = %v, asks for identities = %v, headers = %v; want both flags to be %v, and the headers %v", c.name, o.active, asks, headers, c.want, want)
+		}
+	}
+}
+
+func TestDifferentIdentitiesGetDifferentStamps(t *testing.T) {
+	server := serverWith(entry.IdentityCapability, entry.LinkProducerCapability)
+	identities := []entry.Identity{
+		{Message: 1}, {Message: 2}, {Message: idsPerProducer - 1}, {Message: idsPerProducer}, {Message: idsPerProducer + 1},
+		{Message: 1<<54 + 1}, {Queue: 1, Message: 1}, {Group: 1, Message: 1}, {Session: 1, Message: 1}, {LostBrokers: 1, Message: 1},
+	}
+	first, seen := newOnce(new(Attempt), server, server, true), map[stamp]bool{}
+	for _, id := range identities {
+		s := first.take(amqp.Table{entry.IdentityKey: id.Append(nil)})
+		again := newOnce(new(Attempt), server, server, true).take(amqp.Table{entry.IdentityKey: id.Append(nil)})
+		if seen[s] || s != again || s.sequence < 1 || s.sequence > idsPerProducer {
+			t.Errorf("identity %+v got the stamp %v in one attempt and %v in another; want equal stamps that no other identity has, with a sequence inside the producer's window", id, s, again)
+		}
+		seen[s] = true
+	}
+}

@@ -1,0 +1,203 @@
+package links
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// lastAckTimeout is how long a finished pump waits for the source to process its last ack.
+const lastAckTimeout = 30 * time.Second
+
+// consumer is a pump's source in AMQP 0-9-1.
+type consumer struct {
+	*watchedChannel
+	pump       *Pump
+	attempt    *Attempt
+	once       *once
+	tag        string
+	messages   chan *message // of the current basic.consume
+	goroutines sync.WaitGroup
+
+	countsReturns bool   // the broker counts what the link returns against a delivery limit
+	currentTag    string // differs from tag during a trial
+	fullPrefetch  int    // the prefetch after the trial; 0 if there is no trial
+	// deliveries passes the deliveries of each basic.consume to the goroutine that fills consumer.messages.
+	deliveries chan (<-chan amqp.Delivery)
+}
+
+func (p *Pump) openSource(a *Attempt) (*consumer, error) {
+	ch, err := p.From.openChannel()
+	if err != nil {
+		return nil, err
+	}
+	var destination amqp.Table
+	if p.To != nil { // p.To is nil if the shovel's destination is an AMQP 1.0 broker.
+		destination = p.To.Connection.Properties
+	}
+	once := newOnce(a, p.From.Connection.Properties, destination, p.AckMode == OnConfirm)
+	tag := cmp.Or(p.ConsumerTag, a.ID.Name)
+	return &consumer{
+		watchedChannel: ch, pump: p, attempt: a, once: once, tag: tag[:min(len(tag), maxName)],
+		countsReturns: !hasCapability(p.From.Connection.Properties, entry.LinkReturnsCapability),
+	}, nil
+}
+
+func (c *consumer) subscribe(tag string, prefetch int, arguments amqp.Table) (<-chan amqp.Delivery, error) {
+	if err := c.Qos(prefetch, 0, false); err != nil {
+		return nil, c.explain(err)
+	}
+	c.currentTag = tag
+	deliveries, err := c.Consume(c.pump.Queue, tag, false, c.pump.Exclusive, false, false, c.once.consumerArguments(arguments))
+	return deliveries, c.explain(err)
+}
+
+func (c *consumer) consume(prefetch int, trial bool) (_ <-chan *message, err error) {
+	c.goroutines.Wait()
+	var deliveries <-chan amqp.Delivery
+	if trial && c.countsReturns {
+		deliveries, err = c.consumeFirst()
+	}
+	if c.fullPrefetch = prefetch; deliveries == nil && err == nil {
+		c.fullPrefetch = 0
+		deliveries, err = c.subscribe(c.tag, prefetch, c.pump.ConsumerArguments)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.deliveries = make(chan (<-chan amqp.Delivery), 2)
+	c.deliveries <- deliveries
+	// The library buffers deliveries without a bound. Take them from it at once, and count their bytes.
+	messages := make(chan *message, prefetch)
+	c.messages = messages
+	c.goroutines.Go(func() {
+		defer close(messages)
+		for len(c.deliveries) > 0 {
+			for d := range <-c.deliveries {
+				m := c.attempt.guardMessage(d.DeliveryTag, func() *message { return c.pump.admit(&d, c.once) })
+				if c.pump.cautious && c.countsReturns {
+					m.returns = returnsOf(&d)
+				}
+				c.end.socket.hold(m.size)
+				messages <- m
+			}
+		}
+	})
+	return messages, nil
+}
+
+// admit turns a delivery into the message to publish.
+func (p *Pump) admit(d *amqp.Delivery, once *once) *message {
+	stamp := p.mover.mark(once.take(d.Headers))
+	m := &message{tag: d.DeliveryTag, out: outgoingOf(d)}
+	m.dropped = p.Rewrite != nil && !p.Rewrite(d, &m.out)
+	m.out.Headers = once.mark(m.out.Headers, stamp)
+	m.size = len(m.out.Body) + headerFrameSize(&m.out.Publishing)
+	if !m.dropped && d.Headers[wrappedHeader] == true {
+		m.unfit = "a message has more headers than the link can read"
+	}
+	return m
+}
+
+// headerFrameSize returns an upper bound for the size of a message's content header.
+func headerFrameSize(p *amqp.Publishing) int {
+	const fixed = 64 // the frame's head and end, the lengths, the numbers, and the name x-original-user-id
+	return fixed + fieldSize(p.Headers) + len(p.ContentType) + len(p.ContentEncoding) + len(p.CorrelationId) +
+		len(p.ReplyTo) + len(p.Expiration) + len(p.MessageId) + len(p.Type) + len(p.UserId) + len(p.AppId)
+}
+
+// fieldSize returns an upper bound for the encoded size of a header's value.
+func fieldSize(value any) int {
+	size := 10 // the name's length byte, the type byte, and up to 8 bytes for a number or a length
+	switch v := value.(type) {
+	case string:
+		size += len(v)
+	case []byte:
+		size += len(v)
+	case []any:
+		for _, item := range v {
+			size += fieldSize(item)
+		}
+	case amqp.Table:
+		for name, item := range v {
+			size += len(name) + fieldSize(item)
+		}
+	}
+	return size
+}
+
+// cancel does not wait for cancel-ok, because that reply may be queued behind messages that the
+// socket is not reading yet.
+func (c *consumer) cancel() {
+	c.goroutines.Go(func() { _ = c.Cancel(c.currentTag, false) }) // An error closes the channel, which the pump sees.
+}
+
+func (c *consumer) cancelled() error {
+	return c.end.Explain(fmt.Errorf("the broker cancelled the consumer of queue '%s': the queue was deleted, or is unavailable", c.pump.Queue))
+}
+
+// check repeats the permission check of basic.consume for a local end. A broker checks a consumer only
+// once, and a link's consumer may last for years.
+func (c *consumer) check() error {
+	return c.attempt.checkRead(c.end, topology.QueueKind, c.pump.Queue)
+}
+
+// checkRead returns an error if the end is local and the link's owner may not read the resource.
+func (a *Attempt) checkRead(e *End, kind topology.ResourceKind, name string) (err error) {
+	if !e.Local {
+		return nil
+	}
+	a.Config.Metadata.View(func(s *topology.State) {
+		if refusal := s.CheckAccess(a.Owner, e.Vhost, topology.Read, kind, name); refusal != nil {
+			err = e.Explain(errors.New(refusal.Text))
+		}
+	})
+	return err
+}
+
+func (c *consumer) exactlyOnce() bool { return c.once.active }
+
+func (c *consumer) release(m *message) { m.releaseAt(c.end.socket) }
+func (c *consumer) isFull() bool       { return c.end.socket.isFull() }
+
+func (c *consumer) ack(acks []ack) error {
+	return c.explain(c.end.socket.batch(func() error {
+		for _, a := range acks {
+			if err := c.Ack(a.tag, a.multiple); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+// close closes the channel. The broker answers after it has processed the acks, and requeues the
+// messages that are still unacked.
+func (c *consumer) close(finished bool) error {
+	if messages := c.messages; messages != nil {
+		c.goroutines.Go(func() {
+			for m := range messages {
+				c.release(m)
+			}
+		})
+	}
+	defer c.goroutines.Wait()
+	if err := c.failure(); err != nil {
+		return err
+	}
+	return c.end.Explain(c.end.closeChannel(c.Channel, sourceCloseTimeout(finished)))
+}
+
+func sourceCloseTimeout(finished bool) time.Duration {
+	if finished {
+		return lastAckTimeout
+	}
+	return closeTimeout
+}

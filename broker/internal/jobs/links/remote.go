@@ -1,0 +1,94 @@
+package links
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Remote is the parsed URI of another broker, for use outside a link. The URI may name files of this
+// broker's machine, so it must come from an administrator.
+type Remote struct{ e *endpoint }
+
+// ParseRemote parses an AMQP URI that names a host. Its errors never quote the URI.
+func ParseRemote(uri string) (Remote, error) {
+	e, err := parseURI(uri)
+	if err == nil && e.isLocal() {
+		err = errors.New("it names no host")
+	}
+	return Remote{e}, err
+}
+
+// String returns the URI without its user, password and query.
+func (r Remote) String() string { return r.e.redacted }
+
+// Address returns the host and the port, and whether the URI asks for TLS.
+func (r Remote) Address() (host, port string, secure bool) { return r.e.host, r.e.port, r.e.secure }
+
+// Login returns the user and the password.
+func (r Remote) Login() (user, password string) { return r.e.user, r.e.password }
+
+// Vhost returns the URI's vhost, or "" if the URI names none.
+func (r Remote) Vhost() string { return r.e.vhost }
+
+// TLS returns the URI's TLS options, for a connection to the given host. It reads the URI's files.
+func (r Remote) TLS(host string) (*tls.Config, error) { return r.e.tls.config(host) }
+
+// Dial connects to the given vhost, whichever vhost the URI names. The other broker lists the
+// connection under the given name. The caller must close the End.
+func (r Remote) Dial(ctx context.Context, vhost, name string) (*End, error) {
+	e := *r.e
+	e.vhost = vhost
+	return (&Attempt{remoteName: name}).dial(ctx, &e)
+}
+
+// greetingTimeout limits the wait of OwnURIs.
+const greetingTimeout = 3 * time.Second
+
+// OwnURIs returns those URIs at whose host a broker of this cluster answers. It reads the greeting of
+// each address once, and sends no login.
+func (a *Attempt) OwnURIs(ctx context.Context, uris []string) map[string]bool {
+	_, id := a.Config.Cluster()
+	own, byAddress := make(map[string]bool), make(map[string][]string)
+	for _, uri := range uris {
+		if e, err := parseURI(uri); err == nil && !e.isLocal() {
+			byAddress[e.address()] = append(byAddress[e.address()], uri)
+		}
+	}
+	var mu sync.Mutex
+	var greetings sync.WaitGroup
+	for _, same := range byAddress {
+		e, _ := parseURI(same[0]) // It was parsed above.
+		e.timeout = greetingTimeout
+		greetings.Go(func() {
+			_, _ = a.connect(ctx, e, func(s *socket) error { // Without a mechanism, the handshake fails after the greeting.
+				c, err := amqp.Open(s, amqp.Config{})
+				mu.Lock()
+				defer mu.Unlock()
+				for _, uri := range same {
+					own[uri] = errors.Is(err, amqp.ErrSASL) && c.Properties[entry.ClusterIDProperty] == fmt.Sprintf("%016x", id)
+				}
+				return err
+			})
+		})
+	}
+	greetings.Wait()
+	return own
+}
+
+// CountQueue returns a queue's ready messages and its consumers. It changes nothing, except that it
+// restarts the timer of x-expires.
+func (e *End) CountQueue(name string) (ready, consumers int, exists bool, err error) {
+	q, err := e.findQueue(name)
+	if q == nil || err != nil {
+		return 0, 0, false, e.Explain(err)
+	}
+	return q.Messages, q.Consumers, true, nil
+}

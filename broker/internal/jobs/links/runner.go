@@ -1,0 +1,201 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"regexp"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// minReconnectDelay keeps a link that fails at once from using a whole CPU.
+	minReconnectDelay = 100 * time.Millisecond
+	// workedAfter is how long an idle link must run to count as working.
+	workedAfter = 30 * time.Second
+	// rateInterval is the period over which a link's rate is measured.
+	rateInterval = 2 * time.Second
+)
+
+// localPort matches the port that a network error shows for this side of a connection. That port
+// changes with each attempt, although the error stays the same.
+var localPort = regexp.MustCompile(`:\d+->`)
+
+// runner runs one link on this broker, under one assignment and with one Spec. It has a goroutine
+// while the broker holds its lease.
+type runner struct {
+	*planned
+	number  uint64 // the assignment's number
+	config  *Config
+	logger  *slog.Logger
+	attempt atomic.Pointer[Attempt] // the latest attempt, which holds the status
+
+	// The engine's goroutine owns these fields.
+	cancel       context.CancelFunc
+	done         chan struct{} // closed when the goroutine has ended; nil before the first start
+	stopping     bool
+	sampled      time.Time
+	passedBefore uint64 // how many messages had passed at the time r.sampled
+
+	// The link's goroutine owns these fields.
+	logged           string // the last error that was logged; cleared once the link has worked
+	passedAtFailure  uint64 // how many messages had passed at the last failure
+	announced        atomic.Bool
+	finished, gaveUp bool
+	kept             any // see Attempt.kept
+	fitting          int // see Attempt.fitting
+}
+
+func newRunner(p *planned, number uint64, config *Config) *runner {
+	r := &runner{planned: p, number: number, config: config, sampled: time.Now()}
+	r.logger = config.Logger.With("vhost", p.ID.Vhost, "kind", p.ID.Kind, "name", p.ID.Name)
+	if p.ID.Upstream != "" {
+		r.logger = r.logger.With("upstream", p.ID.Upstream)
+	}
+	status := p.status(config.Name)
+	status.Since = time.Now()
+	r.newAttempt(status)
+	return r
+}
+
+// matches reports whether the runner may continue under the given plan and assignment.
+func (r *runner) matches(p *planned, number uint64) bool {
+	return r.number == number && r.revision == p.revision && r.Owner == p.Owner && r.Settings == p.Settings && r.ReconnectDelay == p.ReconnectDelay
+}
+
+// idle reports whether the runner has no goroutine.
+func (r *runner) idle() bool { return r.done == nil || base.IsClosed(r.done) }
+
+// start runs the link until the given context ends or r.stop is called, and then calls the callback.
+// REQUIRES: r.idle().
+func (r *runner) start(held context.Context, ended func()) {
+	ctx, cancel := context.WithCancel(held)
+	done := make(chan struct{})
+	r.cancel, r.done = cancel, done
+	go func() {
+		defer ended()
+		defer close(done)
+		defer cancel()
+		r.run(ctx)
+	}()
+}
+
+// stop ends the link for good. It does not wait.
+func (r *runner) stop() {
+	if r.stopping = true; r.cancel != nil {
+		r.cancel()
+	}
+}
+
+// run returns only when ctx has ended.
+func (r *runner) run(ctx context.Context) {
+	for ctx.Err() == nil && !r.finished && !r.gaveUp {
+		err := r.try(ctx, r.newAttempt(r.attempt.Load().status()))
+		switch {
+		case errors.Is(context.Cause(ctx), errNoLease):
+			r.fail(errNoLease)
+		case ctx.Err() != nil:
+		case err == nil && !r.isFederation():
+			r.logger.Info("a link has finished", "messages", r.attempt.Load().passed.Load())
+			r.finished = true
+		default:
+			if err == nil {
+				err = errors.New("the upstream ended the link")
+			}
+			r.fail(err)
+			if r.gaveUp = r.ReconnectDelay <= 0; !r.gaveUp {
+				_ = base.Sleep(ctx, max(r.ReconnectDelay, minReconnectDelay)) // The loop checks ctx.
+			}
+		}
+	}
+	if r.finished {
+		r.deleteParameter(ctx)
+	}
+	<-ctx.Done()
+}
+
+// newAttempt returns an attempt that continues from the given status. So a link that keeps failing
+// stays "terminated" while it tries again.
+func (r *runner) newAttempt(status apitypes.Link) *Attempt {
+	a := &Attempt{ID: r.ID, Owner: r.Owner, Config: r.config, kept: &r.kept, fitting: &r.fitting}
+	a.onRunning, a.onDown = r.announce, r.fail
+	a.mu.status = status
+	a.passed.Store(status.Passed)
+	r.attempt.Store(a)
+	return a
+}
+
+// announce logs that the link runs: at its start, and once after each logged error.
+func (r *runner) announce() {
+	if !r.announced.Swap(true) {
+		r.logger.Info("a link is running")
+	}
+}
+
+// try makes one attempt. It turns a panic into an error. Otherwise the panic would crash this broker,
+// and the link would move to the next broker and crash that one too.
+func (r *runner) try(ctx context.Context, a *Attempt) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer func() {
+		if value := recover(); value != nil {
+			err = panicError(value)
+			if r.logged != err.Error() {
+				r.logger.Error("a link panicked", "stack", string(debug.Stack()))
+			}
+		}
+	}()
+	return r.Run(ctx, a)
+}
+
+// fail records the error of the latest attempt, and logs it. A repeat of the last logged error is
+// logged only if the link has worked in between.
+func (r *runner) fail(err error) {
+	a, now := r.attempt.Load(), time.Now()
+	was := a.status()
+	if was.State == apitypes.LinkRunning && (was.Passed > r.passedAtFailure || now.Sub(was.Since) >= workedAfter) {
+		r.logged = ""
+	}
+	r.passedAtFailure = was.Passed
+	if text := localPort.ReplaceAllString(err.Error(), "->"); text != r.logged {
+		r.logged = text
+		r.announced.Store(false)
+		r.logger.Warn("a link has failed", "err", err, "reconnect_delay", r.ReconnectDelay)
+	}
+	a.Update(func(l *apitypes.Link) {
+		if l.State != apitypes.LinkTerminated {
+			l.State, l.Since = apitypes.LinkTerminated, now
+		}
+		l.Reason, l.LastError, l.LastErrorAt = err.Error(), err.Error(), now
+	})
+}
+
+// deleteParameter deletes the parameter of a finished link. It tries at least once, even if ctx has
+// ended. If the parameter stayed, the next broker would run the link again.
+func (r *runner) deleteParameter(ctx context.Context) {
+	for {
+		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+		_, err := r.config.Metadata.Change(request, topology.AppendDeleteRevision(nil, r.parameter(), r.revision))
+		cancel()
+		if err == nil || base.Sleep(ctx, roundInterval) != nil {
+			return
+		}
+	}
+}
+
+// sample updates the link's rate once in each rateInterval.
+func (r *runner) sample(now time.Time) {
+	if elapsed := now.Sub(r.sampled); elapsed >= rateInterval {
+		a := r.attempt.Load()
+		passed := a.passed.Load()
+		rate := float64(passed-min(r.passedBefore, passed)) / elapsed.Seconds()
+		a.Update(func(l *apitypes.Link) { l.Rate = rate })
+		r.sampled, r.passedBefore = now, passed
+	}
+}

@@ -1,0 +1,274 @@
+package links
+
+import (
+	"context"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// planShovels returns a link for each parameter whose component is "shovel".
+func planShovels(s *topology.State) (specs []Spec) {
+	for _, p := range s.Parameters() {
+		if p.Component != topology.ShovelComponent {
+			continue
+		}
+		// Parse as for an administrator. Dial checks later whether the owner may use URIs that name
+		// files, since the owner's tags may change.
+		parsed, problem := parseShovel(p.Value, true)
+		specs = append(specs, Spec{
+			ID:    topology.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
+			Owner: p.Owner, Settings: p.Value, ReconnectDelay: parsed.reconnectDelay, Problem: problem,
+			Describe: apitypes.Link{Source: parsed.from.describe(), Destination: parsed.to.describe()},
+			Finite:   parsed.deleteAfter != deleteNever || parsed.lifetime > 0,
+			Run:      parsed.run,
+		})
+	}
+	return specs
+}
+
+func (e *shovelEnd) describe() apitypes.LinkEnd {
+	d := apitypes.LinkEnd{Protocol: e.protocol, Queue: e.queue, Exchange: orEmpty(e.exchange), RoutingKey: orEmpty(e.key), Address: e.address}
+	if len(e.uris) > 0 {
+		d.URI = RedactURI(e.uris[0])
+	}
+	return d
+}
+
+// shovelRun is the state that the attempts of a shovel share. One attempt runs at a time.
+type shovelRun struct {
+	*shovel
+	// left is the number of messages after which the shovel deletes itself. It may also be
+	// deleteNever, or deleteQueueLength while the queue's messages have not been counted yet.
+	left        int
+	began       time.Time
+	movesUserID bool // see sender.movesUserID
+}
+
+// run makes one attempt. The count for src-delete-after and the shovel's age are kept across a reconnect,
+// but lost on a restart.
+func (s *shovel) run(ctx context.Context, a *Attempt) error {
+	if *a.kept == nil {
+		*a.kept = &shovelRun{shovel: s, left: s.deleteAfter, began: time.Now()}
+	}
+	run := (*a.kept).(*shovelRun)
+	if s.lifetime == 0 {
+		return run.attempt(ctx, a)
+	}
+	ctx, cancel := context.WithDeadline(ctx, run.began.Add(s.lifetime))
+	defer cancel()
+	if err := run.attempt(ctx, a); time.Since(run.began) < s.lifetime {
+		return err
+	}
+	return nil
+}
+
+// attempt connects the destination first, so that a shovel whose destination is down does not touch
+// its source.
+func (s *shovelRun) attempt(ctx context.Context, a *Attempt) error {
+	if s.left == 0 {
+		return nil
+	}
+	p := &Pump{ConsumerTag: s.consumerName, ConsumerArguments: s.consumerArgs, Prefetch: s.prefetch, AckMode: s.ackMode}
+	to, err := s.openDestination(ctx, a, p)
+	if err != nil {
+		return atDestination(err)
+	}
+	defer func() { to.disconnect() }()
+	p.inexact, p.cautious = s.from.exchange != nil, s.from.exchange == nil
+	p.oneExchange = s.to.queue != "" || s.to.exchange != nil
+	// A temporary queue must end with the destination, or it would fill the source's memory.
+	if s.reconnectDelay > 0 && s.from.exchange == nil {
+		p.reconnectDelay, p.redial = s.reconnectDelay, func(ctx context.Context) (destination, error) {
+			next, err := s.openDestination(ctx, a, p)
+			if err == nil {
+				to = next
+			}
+			return next, err
+		}
+	}
+	from, closeSource, err := s.openSource(ctx, a, p)
+	if err != nil {
+		return atSource(err)
+	}
+	defer closeSource()
+	if s.left == 0 {
+		return nil
+	}
+	p.Limit, p.Rewrite = max(s.left, 0), s.rewriter(a)
+	err = p.transfer(ctx, a, from, to)
+	if s.left > 0 {
+		s.left -= p.Acked
+	}
+	return err
+}
+
+func (s *shovelRun) openDestination(ctx context.Context, a *Attempt, p *Pump) (to destination, err error) {
+	if s.to.protocol == protocol10 {
+		return s.openSender(ctx, a)
+	}
+	if p.To, err = a.Dial(ctx, s.to.uris); err != nil {
+		return nil, err
+	}
+	a.Update(func(l *apitypes.Link) { l.Destination.URI = p.To.URI })
+	if s.to.queue != "" {
+		p.Redeclare = func() error {
+			_, declared, err := s.to.ensureQueue(a, p.To)
+			a.Update(func(l *apitypes.Link) { l.Destination.Declared = l.Destination.Declared || declared })
+			return err
+		}
+		err = p.Redeclare()
+	} else if exchange := orEmpty(s.to.exchange); exchange != "" {
+		err = p.To.requireExchange(exchange)
+	}
+	if err == nil {
+		to, err = p.openDestination(a)
+	}
+	if err != nil {
+		p.To.Close()
+	}
+	return to, err
+}
+
+// ensureQueue returns the number of ready messages in the end's queue. It declares a missing queue as
+// durable, unless the end is predeclared. An existing queue keeps its own arguments.
+func (e *shovelEnd) ensureQueue(a *Attempt, at *End) (messages int, declared bool, err error) {
+	q, err := at.Channel.QueueDeclarePassive(e.queue, true, false, false, false, nil)
+	if !e.predeclared && at.reopenAfter(err, amqp.NotFound) != nil {
+		q, err = at.Channel.QueueDeclare(e.queue, true, false, false, false, e.queueArgs)
+		if declared = err == nil; declared {
+			a.Config.Logger.Info("a shovel has declared a missing queue",
+				"vhost", a.ID.Vhost, "name", a.ID.Name, "queue", e.queue, "at", at.URI)
+		}
+	}
+	return q.Messages, declared, at.Explain(err)
+}
+
+func (s *shovelRun) openSource(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
+	if s.from.protocol == protocol10 {
+		return s.openReceiver(ctx, a, p)
+	}
+	if p.From, err = a.Dial(ctx, s.from.uris); err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *apitypes.Link) { l.Source.URI = p.From.URI })
+	if err = s.declareSource(a, p); err == nil {
+		from, err = p.openSource(a)
+	}
+	if err != nil {
+		p.From.Close()
+	}
+	return from, p.From.Close, err
+}
+
+func (s *shovelRun) openSender(ctx context.Context, a *Attempt) (to destination, err error) {
+	end, err := a.dial10(ctx, s.to.uris)
+	if err != nil {
+		return nil, err
+	}
+	a.Update(func(l *apitypes.Link) { l.Destination.URI = end.uri })
+	if to, err = end.openSender(ctx, s); err != nil {
+		end.disconnect()
+	}
+	return to, err
+}
+
+func (s *shovel) openReceiver(ctx context.Context, a *Attempt, p *Pump) (from source, closeEnd func(), err error) {
+	end, err := a.dial10(ctx, s.from.uris)
+	if err != nil {
+		return nil, nil, err
+	}
+	a.Update(func(l *apitypes.Link) { l.Source.URI = end.uri })
+	if from, err = end.openReceiver(ctx, s.from.address, p); err != nil {
+		end.disconnect()
+	}
+	return from, end.disconnect, err
+}
+
+// declareSource sets the pump's queue, and counts the queue's messages if the shovel needs the number.
+func (s *shovelRun) declareSource(a *Attempt, p *Pump) (err error) {
+	length, declared := 0, false
+	if s.from.exchange == nil {
+		p.Queue = s.from.queue
+		length, declared, err = s.from.ensureQueue(a, p.From)
+		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
+	} else {
+		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, orEmpty(s.from.key))
+		p.Check = func() error { return atSource(a.checkRead(p.From, topology.ExchangeKind, *s.from.exchange)) }
+	}
+	if err == nil && s.deleteAfter == deleteQueueLength {
+		// After a reconnect, either number may be too low: length if the broker has not yet requeued the
+		// last attempt's messages, and s.left if the last attempt's acks were lost.
+		s.left = max(s.left, length)
+	}
+	return err
+}
+
+// bindTemporaryQueue returns an exclusive queue that collects an exchange's messages.
+func bindTemporaryQueue(e *End, exchange, key string) (string, error) {
+	q, err := e.Channel.QueueDeclare("", false, false, true, false, nil)
+	if err == nil {
+		err = e.Channel.QueueBind(q.Name, key, exchange, false, nil)
+	}
+	return q.Name, e.Explain(err)
+}
+
+// rewriter returns the function that sets each message's destination and applies the shovel's
+// dest-* settings.
+func (s *shovel) rewriter(a *Attempt) func(*amqp.Delivery, *Outgoing) bool {
+	if s.to.protocol == protocol10 {
+		return nil // See rewriter10.
+	}
+	hop := s.hop(a)
+	return func(_ *amqp.Delivery, out *Outgoing) bool {
+		if s.to.queue != "" {
+			out.ToQueue(s.to.queue)
+		} else {
+			if s.to.exchange != nil {
+				out.Exchange = *s.to.exchange
+			}
+			if s.to.key != nil {
+				out.Key = *s.to.key
+			}
+		}
+		// A message from a queue has been promised delivery, so it waits until a destination queue takes
+		// it. If the source is an exchange, it is normal that nobody has subscribed to a message.
+		out.Mandatory = s.from.exchange == nil
+		for _, overwrite := range s.overwrites {
+			overwrite(&out.Publishing)
+		}
+		if s.addForwardHeaders {
+			earlier, _ := out.Headers["x-shovelled"].([]any)
+			out.SetHeader("x-shovelled", append([]any{hop}, earlier...))
+		}
+		if s.addTimestamp {
+			out.SetHeader("x-shovelled-timestamp", time.Now().Unix())
+		}
+		return true
+	}
+}
+
+// hop returns this shovel's entry for the header x-shovelled.
+func (s *shovel) hop(a *Attempt) amqp.Table {
+	cluster, _ := a.Config.Cluster()
+	hop := amqp.Table{"shovelled-by": cluster, "shovel-type": "dynamic", "shovel-name": a.ID.Name, "shovel-vhost": a.ID.Vhost}
+	a.Update(func(l *apitypes.Link) { hop["src-uri"], hop["dest-uri"] = l.Source.URI, l.Destination.URI })
+	for side, e := range map[string]*shovelEnd{"src": &s.from, "dest": &s.to} {
+		if e.queue != "" {
+			hop[side+"-queue"] = e.queue
+		}
+		if e.address != "" {
+			hop[side+"-address"] = e.address
+		}
+		if e.exchange != nil {
+			hop[side+"-exchange"] = *e.exchange
+		}
+		if e.key != nil {
+			hop[side+"-exchange-key"] = *e.key
+		}
+	}
+	return hop
+}

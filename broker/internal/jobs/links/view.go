@@ -1,0 +1,120 @@
+package links
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// noOwner is the problem of a link without an owner.
+const noOwner = "the link has no owner: its user was deleted, or it comes from an older release, a backup, a recovery or a migration. " +
+	"An administrator can restart the link, and then owns it"
+
+// planned is a Spec together with the details that the engine adds to it.
+type planned struct {
+	Spec
+	// revision is the revision of the parameter that defines a shovel or a move; see
+	// topology.State.Revision.
+	revision uint64
+}
+
+// isFederation reports whether the link comes from a policy, and so has no parameter of its own.
+func (s *Spec) isFederation() bool {
+	return s.ID.Kind == topology.ExchangeLink || s.ID.Kind == topology.QueueLink
+}
+
+// parameter returns the key of the parameter from which the link gets its owner.
+func (s *Spec) parameter() topology.Parameter {
+	p := topology.Parameter{Vhost: s.ID.Vhost, Component: topology.ShovelComponent, Name: s.ID.Name}
+	switch {
+	case s.OwningSet != "":
+		p.Component, p.Name = topology.UpstreamSetComponent, s.OwningSet
+	case s.isFederation():
+		p.Component, p.Name = topology.UpstreamComponent, s.ID.Upstream
+	case s.ID.Kind == topology.MoveLink:
+		p.Component = topology.MoveComponent
+	case s.ID.Kind == topology.MigrationLink:
+		p.Component, p.Name = topology.MigrationComponent, topology.MigrationRecord
+	}
+	return p
+}
+
+// status returns the link's status before its first attempt.
+func (s *Spec) status(broker string) apitypes.Link {
+	l := s.Describe
+	l.Vhost, l.Kind, l.Name, l.Upstream = s.ID.Vhost, s.ID.Kind, s.ID.Name, s.ID.Upstream
+	l.Node, l.Owner, l.State = broker, s.Owner, apitypes.LinkStarting
+	if s.Problem != "" {
+		l.Node, l.State, l.Reason = "", apitypes.LinkStopped, s.Problem
+	}
+	return l
+}
+
+// view holds everything about links from one state of the topology. It is immutable.
+type view struct {
+	level     uint64
+	links     []*planned // sorted by id
+	byID      map[topology.LinkID]*planned
+	wanted    []wanted // the links without a problem
+	assigned  map[topology.LinkID]topology.Assignment
+	withdrawn []string
+	members   *topology.Members
+}
+
+// viewCache builds views. It plans again only after a definition has changed.
+type viewCache struct {
+	metadata Metadata
+	plan     func(*topology.State) []Spec
+	spent    atomic.Int64 // nanoseconds of planning since the engine's last pause
+	mu       struct {
+		sync.Mutex
+		last                     view
+		definitions, assignments uint64 // the versions of the last view
+	}
+}
+
+// current returns the view of the local topology.
+func (c *viewCache) current() *view {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.mu.last
+	c.metadata.View(func(s *topology.State) {
+		first := v.byID == nil
+		if first || s.LinksVersion() != c.mu.definitions {
+			began := time.Now()
+			v.setLinks(s, c.plan(s))
+			c.spent.Add(int64(time.Since(began)))
+		}
+		if first || s.AssignmentsVersion() != c.mu.assignments {
+			v.assigned, v.withdrawn = s.Assignments(), s.Withdrawn()
+		}
+		v.members, c.mu.definitions, c.mu.assignments = s.Members(), s.LinksVersion(), s.AssignmentsVersion()
+	})
+	c.mu.last = v
+	return &v
+}
+
+func (v *view) setLinks(s *topology.State, specs []Spec) {
+	v.level, v.links, v.wanted, v.byID = s.FormatLevel(), nil, nil, make(map[topology.LinkID]*planned, len(specs))
+	slices.SortStableFunc(specs, func(a, b Spec) int { return a.ID.Compare(b.ID) })
+	for _, spec := range slices.CompactFunc(specs, func(a, b Spec) bool { return a.ID == b.ID }) {
+		p := &planned{Spec: spec}
+		if !p.isFederation() {
+			p.revision = s.Revision(p.parameter())
+		}
+		switch {
+		case v.level < topology.LinkLevel:
+			p.Problem = ErrOldBrokers.Error()
+		case p.Problem != "":
+		case p.Owner == "":
+			p.Problem = noOwner
+		default:
+			v.wanted = append(v.wanted, wanted{p.ID, p.Finite || p.ID.Kind == topology.MoveLink})
+		}
+		v.links, v.byID[p.ID] = append(v.links, p), p
+	}
+}

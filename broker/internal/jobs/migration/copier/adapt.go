@@ -1,0 +1,270 @@
+package copier
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const queueTypeArgument = "x-queue-type"
+
+// identities lists the global parameters that describe the old cluster itself.
+var identities = []string{"cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash_value"}
+
+// adapted holds the old broker's definitions in the form that this cluster needs.
+type adapted struct {
+	file     *definitions.File  // the objects to make now
+	links    *definitions.File  // the objects to make at the finish
+	heldBack []apitypes.LeftOut // describes the objects in links, except for shovels and upstreams
+	name     topology.Parameter // the old cluster's name, if its operator has set one
+	warnings []string
+
+	live, limitsDeliveries bool // see Export
+}
+
+// adapt changes the old broker's definitions in place. It does not depend on the state of this cluster.
+func adapt(d *definitions.File, vhosts []string) *adapted {
+	if len(vhosts) > 0 {
+		selectVhosts(d, vhosts)
+	}
+	old := &adapted{file: d, links: &definitions.File{}}
+	for _, p := range d.Parameters {
+		if p.Is.Vhost == "" && p.Is.Name == topology.ClusterNameParameter && topology.CheckParameter(p.Is) == "" {
+			old.name = p.Is
+		}
+	}
+	addMissingVhosts(d)
+	dropUncopied(d)
+	leaveOutLockOuts(d)
+	leaveOutAmazon(d)
+	d.RemoveUnsupported()
+	leaveOutMirroring(d)
+	for i := range d.Queues {
+		fitArguments(d, &d.Queues[i])
+	}
+	old.holdBackLinks()
+	return old
+}
+
+// drop removes the objects for which unwanted returns true.
+func drop[T any](section *[]definitions.Defined[T], unwanted func(*T, definitions.Position) bool) {
+	*section = slices.DeleteFunc(*section, func(one definitions.Defined[T]) bool { return unwanted(&one.Is, one.At) })
+}
+
+func dropOutside[T any](section *[]definitions.Defined[T], vhosts []string) {
+	drop(section, func(_ *T, at definitions.Position) bool { return !slices.Contains(vhosts, at.Vhost) })
+}
+
+// selectVhosts keeps the given vhosts, their objects, and the users that have a permission in one of them.
+func selectVhosts(d *definitions.File, vhosts []string) {
+	drop(&d.Vhosts, func(v *definitions.Vhost, _ definitions.Position) bool { return !slices.Contains(vhosts, v.Name) })
+	dropOutside(&d.Permissions, vhosts)
+	dropOutside(&d.TopicPermissions, vhosts)
+	dropOutside(&d.Policies, vhosts)
+	dropOutside(&d.Parameters, vhosts)
+	dropOutside(&d.Queues, vhosts)
+	dropOutside(&d.Exchanges, vhosts)
+	dropOutside(&d.Bindings, vhosts)
+	users := make(map[string]bool)
+	for _, p := range d.Permissions {
+		users[p.Is.User] = true
+	}
+	selected := func(isUser bool, name string) bool {
+		return isUser && users[name] || !isUser && slices.Contains(vhosts, name)
+	}
+	drop(&d.Users, func(u *definitions.User, _ definitions.Position) bool { return !users[u.Name] })
+	drop(&d.Limits, func(l *definitions.Limits, _ definitions.Position) bool { return !selected(l.Of.User, l.Of.Name) })
+	d.LeftOut = slices.DeleteFunc(d.LeftOut, func(l apitypes.LeftOut) bool {
+		if l.Vhost != "" {
+			return !selected(false, l.Vhost)
+		}
+		return !selected(l.Kind == userKind, l.Name)
+	})
+}
+
+// addMissingVhosts adds the vhosts that only queues and exchanges name, as in a file without a list of vhosts.
+func addMissingVhosts(d *definitions.File) {
+	missing := make(map[string]bool)
+	for _, q := range d.Queues {
+		missing[q.Is.Vhost] = true
+	}
+	for _, x := range d.Exchanges {
+		missing[x.Is.Vhost] = true
+	}
+	for _, v := range d.Vhosts {
+		delete(missing, v.Is.Name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(missing)) {
+		d.Vhosts = append(d.Vhosts, definitions.Defined[definitions.Vhost]{
+			Is: definitions.Vhost{Vhost: topology.Vhost{Name: name}, KeepsType: true},
+			At: definitions.Position{Section: "vhosts", Index: len(d.Vhosts), Name: name},
+		})
+	}
+}
+
+func isHelper(name string) bool { return strings.HasPrefix(name, links.MigrationPrefix) }
+
+func isPredeclared(exchange string) bool {
+	return exchange == "" || strings.HasPrefix(exchange, "amq.")
+}
+
+// dropUncopied removes the objects that brokers, clients and the migration make for themselves. Nobody
+// misses these objects, so they are not listed.
+func dropUncopied(d *definitions.File) {
+	queues := make(map[object]bool)
+	drop(&d.Queues, func(q *topology.Queue, _ definitions.Position) bool {
+		unwanted := q.Exclusive || q.AutoDelete || isHelper(q.Name)
+		queues[queueNamed(q.Vhost, q.Name)] = !unwanted
+		return unwanted
+	})
+	drop(&d.Exchanges, func(x *topology.Exchange, _ definitions.Position) bool {
+		return isPredeclared(x.Name) || isHelper(x.Name)
+	})
+	drop(&d.Bindings, func(b *topology.Binding, _ definitions.Position) bool {
+		return b.Source == "" || isHelper(b.Source) || isHelper(b.Destination) || !b.ToExchange && !queues[queueNamed(b.Vhost, b.Destination)]
+	})
+	drop(&d.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
+		return p.Vhost == "" && slices.Contains(identities, p.Name)
+	})
+}
+
+// leaveOutAmazon removes the policies and the user that Amazon MQ adds to each of its brokers. A policy
+// that overrides another one stays.
+func leaveOutAmazon(d *definitions.File) {
+	leaveOut := func(managed bool, at definitions.Position, kind string) bool {
+		if managed {
+			d.LeftOut = append(d.LeftOut, apitypes.LeftOut{Kind: kind, Vhost: at.Vhost, Name: at.Name, Reason: "it belongs to Amazon MQ"})
+		}
+		return managed
+	}
+	all := &definitions.File{Policies: slices.Clone(d.Policies), Queues: d.Queues}
+	drop(&d.Policies, func(p *topology.Policy, at definitions.Position) bool {
+		managed := strings.HasSuffix(p.Name, "_AWS_managed") || strings.HasPrefix(p.Name, "AWS-DEFAULT-POLICY-")
+		return leaveOut(managed && !all.OverridesAnother(p), at, policyKind)
+	})
+	drop(&d.Users, func(u *definitions.User, at definitions.Position) bool {
+		return leaveOut(strings.HasSuffix(u.Name, "-AWS-OWNED-DO-NOT-DELETE"), at, userKind)
+	})
+}
+
+// leaveOutMirroring removes the policies that only mirror queues.
+//
+// Other policies keep their ha-… settings, which have no effect. Those settings restrict a policy to
+// classic queues. Without them, the policy's TTL or length limit would also apply to quorum queues.
+func leaveOutMirroring(d *definitions.File) {
+	var kept []definitions.Defined[topology.Policy]
+	for _, one := range d.Policies {
+		onlyMirrors := len(one.Is.Definition) > 0
+		for name := range one.Is.Definition {
+			onlyMirrors = onlyMirrors && strings.HasPrefix(name, "ha-")
+		}
+		if onlyMirrors && !d.OverridesAnother(&one.Is) {
+			d.LeftOut = append(d.LeftOut, one.At.LeftOut("", "MirrorMQ mirrors all durable queues without a policy"))
+		} else {
+			kept = append(kept, one)
+		}
+	}
+	d.Policies = kept
+}
+
+// fitArguments removes the arguments that MirrorMQ refuses, because the queue's messages need a queue here.
+// For example, LavinMQ allows a delivery limit on a classic queue.
+func fitArguments(d *definitions.File, one *definitions.Defined[topology.Queue]) {
+	q := &one.Is
+	if q.Arguments[queueTypeArgument] == "undefined" { // Some releases of RabbitMQ 3.13 export this for a classic queue.
+		delete(q.Arguments, queueTypeArgument)
+	}
+	if topology.CheckNewQueue(q) == nil {
+		return
+	}
+	trial := *q
+	trial.Arguments = amqp.Table{}
+	if kind, given := q.Arguments[queueTypeArgument]; given {
+		trial.Arguments[queueTypeArgument] = kind
+	}
+	if topology.CheckNewQueue(&trial) != nil {
+		return // The import leaves the whole queue out.
+	}
+	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) { // A dead-letter exchange sorts before its routing key.
+		trial.Arguments[name] = q.Arguments[name]
+		if refusal := topology.CheckNewQueue(&trial); refusal != nil {
+			delete(trial.Arguments, name)
+			d.LeftOut = append(d.LeftOut, one.At.LeftOut(name, "MirrorMQ refuses the argument: "+refusal.Text))
+		}
+	}
+	q.Arguments = trial.Arguments
+}
+
+// keepQueueTypes gives an explicit type to the classic queues of a vhost whose default type is quorum.
+// The old broker has put its default into the arguments already, so a queue without a type is classic.
+func keepQueueTypes(d *definitions.File, s *topology.State) {
+	quorum := make(map[string]bool)
+	for _, v := range s.Vhosts() {
+		quorum[v.Name] = v.DefaultQueueType == "quorum"
+	}
+	for _, v := range d.Vhosts {
+		quorum[v.Is.Name] = quorum[v.Is.Name] || v.Is.DefaultQueueType == "quorum"
+	}
+	for _, q := range d.Queues {
+		if _, given := q.Is.Arguments[queueTypeArgument]; !given && quorum[q.Is.Vhost] {
+			q.Is.Arguments[queueTypeArgument] = "classic"
+		}
+	}
+}
+
+// RestoreVoids repairs the arguments of a binding from RabbitMQ's API, which shows a void value as the
+// text "undefined". It reports whether it has changed any. A void value matches every header of its name,
+// so a binding that really meant that text loses no message.
+func RestoreVoids(arguments map[string]any) (changed bool) {
+	for name, value := range arguments {
+		if value == "undefined" && !strings.HasPrefix(name, "x-") {
+			arguments[name], changed = nil, true
+		}
+	}
+	return changed
+}
+
+func (old *adapted) restoreVoids() {
+	for _, b := range old.file.Bindings {
+		if RestoreVoids(b.Is.Arguments) {
+			old.warnings = append(old.warnings, b.At.LeftOut("", `its argument "undefined" is read as void, which matches any value of that header`).String())
+		}
+	}
+}
+
+func federationSettings(p *topology.Policy) []string {
+	return slices.DeleteFunc([]string{topology.UpstreamSetting, topology.UpstreamSetSetting, topology.UpstreamPatternSetting},
+		func(name string) bool { return p.Definition[name] == nil })
+}
+
+// holdBackLinks takes the shovels and the federation settings out of the file. Otherwise both sides would
+// run the same links. The other settings of a federation policy apply from the start.
+func (old *adapted) holdBackLinks() {
+	const reason = "it starts at the finish, because the old broker runs it until then"
+	d := old.file
+	drop(&d.Parameters, func(p *topology.Parameter, at definitions.Position) bool {
+		if !links.IsComponent(p.Component) {
+			return false
+		}
+		old.links.Parameters = append(old.links.Parameters, definitions.Defined[topology.Parameter]{Is: *p, At: at})
+		if p.Component == topology.UpstreamSetComponent {
+			old.heldBack = append(old.heldBack, apitypes.LeftOut{Kind: p.Component, Vhost: p.Vhost, Name: p.Name, Reason: reason})
+		}
+		return true
+	})
+	for _, one := range d.Policies {
+		if len(federationSettings(&one.Is)) > 0 {
+			old.links.Policies = append(old.links.Policies, one)
+		}
+	}
+	before := len(d.LeftOut)
+	d.RemoveSettings(reason, federationSettings)
+	old.heldBack = append(old.heldBack, d.LeftOut[before:]...)
+	d.LeftOut = d.LeftOut[:before]
+}

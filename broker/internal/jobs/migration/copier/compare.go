@@ -1,0 +1,86 @@
+package copier
+
+import (
+	"maps"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// changes lists the work of one round on one side.
+// doubted holds the bindings that the other side lacks. Those that it lacked before are in unbind too.
+type changes struct{ add, doubted, unbind inventory }
+
+// difference is the result of comparing both sides.
+type difference struct {
+	old, here changes
+	known     memory               // replaces the memory
+	missing   map[fingerprint]bool // replaces Copier.missing
+}
+
+// compare decides what to copy. live is Export.Live, and missing comes from the previous round.
+//
+//	object is on   memory   result
+//	both sides     any      remembered as shared
+//	neither side   any      forgotten
+//	one side       none     added to the other side
+//	one side       local    nothing
+//	one side       shared   nothing, except that a binding is removed from that side too
+func compare(old, here inventory, live bool, known memory, missing map[fingerprint]bool) *difference {
+	d := &difference{
+		old: changes{inventory{}, inventory{}, inventory{}}, here: changes{inventory{}, inventory{}, inventory{}},
+		known: make(memory, len(known)), missing: make(map[fingerprint]bool),
+	}
+	for _, side := range []struct {
+		has, other   inventory
+		mine, theirs *changes
+		isHere       bool
+	}{{old, here, &d.old, &d.here, false}, {here, old, &d.here, &d.old, true}} {
+		for o, definition := range side.has {
+			f := o.fingerprint()
+			was, remembered := known[f]
+			b, isBinding := definition.(*topology.Binding)
+			switch {
+			case side.other[o] != nil:
+				d.known[f] = shared
+			case !remembered || was == local && !side.isHere:
+				if !side.isHere || isRouting(o) && old[object{kind: vhostKind, name: o.vhost}] != nil {
+					side.theirs.add[o] = definition
+				}
+			case was == local || !isBinding || !live:
+				d.known[f] = was
+			case !side.other.canBind(b):
+				// The binding went with its queue or exchange. Forget it, so that it is copied if that object returns.
+			case side.has.hasAutoDeleteSource(b):
+				d.known[f] = was // The exchange would go with its last binding, and its publishers would fail.
+			default:
+				side.mine.doubted[o] = definition
+				// One list may be older than the other, so wait for a second round.
+				if d.known[f], d.missing[f] = shared, true; missing[f] {
+					side.mine.unbind[o] = definition
+				}
+			}
+		}
+	}
+	d.old.dropUnbindable(old, live)
+	d.here.dropUnbindable(here, true)
+	return d
+}
+
+// isRouting reports whether AMQP clients can declare the object. Only such objects go to the old broker.
+func isRouting(o object) bool {
+	return o.kind == queueKind || o.kind == exchangeKind || o.kind == bindingKind
+}
+
+// dropUnbindable drops the new bindings whose source or destination the side neither has nor gets. If the
+// side's inventory is not complete, only the broker can tell.
+func (c *changes) dropUnbindable(has inventory, complete bool) {
+	if !complete || len(c.add) == 0 {
+		return
+	}
+	after := maps.Clone(has)
+	maps.Copy(after, c.add)
+	maps.DeleteFunc(c.add, func(_ object, definition any) bool {
+		b, isBinding := definition.(*topology.Binding)
+		return isBinding && !after.canBind(b)
+	})
+}

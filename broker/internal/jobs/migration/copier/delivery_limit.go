@@ -1,0 +1,104 @@
+package copier
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	// defaultDeliveryLimit applies to a quorum queue without a limit of its own, from RabbitMQ 4.0 on.
+	defaultDeliveryLimit = 20
+	deliveryLimit        = "delivery-limit"
+	// maxNames bounds the bytes of queue names in one policy's pattern. The topology allows 4,096 steps.
+	maxNames = 2000
+)
+
+// newQuorumQueues returns the file's quorum queues that don't exist here and have no delivery limit as an argument.
+func newQuorumQueues(d *definitions.File, s *topology.State) map[object]bool {
+	queues := make(map[object]bool)
+	for _, one := range d.Queues {
+		q := &one.Is
+		if topology.QueueType(q.Arguments) == "quorum" && q.Arguments["x-"+deliveryLimit] == nil && s.Queue(q.Vhost, q.Name) == nil {
+			queues[queueNamed(q.Vhost, q.Name)] = true
+		}
+	}
+	return queues
+}
+
+// limitDeliveries adds operator policies to part, which give the default limit to the given queues. It
+// skips the queues whose policies in all have a limit. It returns a warning for each new policy.
+//
+// An argument would not do, because a client that declares the queue without that argument would be
+// refused. A pattern for all queues would not do either, because it would lower every higher limit.
+func limitDeliveries(part, all *definitions.File, queues map[object]bool) (warnings []string) {
+	if len(queues) == 0 {
+		return nil
+	}
+	operator := make(map[object]*topology.Policy) // the operator policy that applies to a queue
+	for i := range all.Policies {
+		p := &all.Policies[i].Is
+		for name := range all.QueuesOf(p) {
+			q := queueNamed(p.Vhost, name)
+			if p.Definition[deliveryLimit] != nil {
+				delete(queues, q)
+			} else if p.Operator && (operator[q] == nil || p.Priority > operator[q].Priority) {
+				operator[q] = p
+			}
+		}
+	}
+	type group struct {
+		vhost    string
+		replaced *topology.Policy
+	}
+	groups := make(map[group][]string)
+	for q := range queues {
+		g := group{q.vhost, operator[q]}
+		groups[g] = append(groups[g], regexp.QuoteMeta(q.name))
+	}
+	part.Policies = slices.Clone(part.Policies)
+	for g, names := range groups {
+		for _, some := range splitNames(names) {
+			p := limitPolicy(g.vhost, some, g.replaced)
+			part.Policies = append(part.Policies, definitions.Defined[topology.Policy]{Is: p, At: definitions.Position{Section: "policies", Name: p.Name, Vhost: p.Vhost}})
+			warnings = append(warnings, fmt.Sprintf("the operator policy '%s' in '%s' keeps RabbitMQ's default delivery limit of %d; quorum queues in it: %d", p.Name, p.Vhost, defaultDeliveryLimit, len(some)))
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
+}
+
+// splitNames sorts names, and splits them into lists that each fit into a pattern.
+func splitNames(names []string) (lists [][]string) {
+	size := maxNames
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if size += len(name) + 1; size > maxNames {
+			lists, size = append(lists, nil), len(name)
+		}
+		lists[len(lists)-1] = append(lists[len(lists)-1], name)
+	}
+	return lists
+}
+
+// limitPolicy returns the operator policy for some queues. Only one operator policy applies to a queue, so
+// the new policy repeats the settings of the one that it replaces. replaced may be nil.
+func limitPolicy(vhost string, names []string, replaced *topology.Policy) topology.Policy {
+	p := topology.Policy{
+		Vhost: vhost, Operator: true, ApplyTo: "quorum_queues", Pattern: "^(?:" + strings.Join(names, "|") + ")$",
+		Definition: amqp.Table{deliveryLimit: int64(defaultDeliveryLimit)},
+	}
+	if replaced != nil {
+		p.Priority = replaced.Priority + 1
+		maps.Copy(p.Definition, replaced.Definition)
+	}
+	sum := sha256.Sum256([]byte(p.Pattern))
+	p.Name = fmt.Sprintf("default-delivery-limit-%x", sum[:4])
+	return p
+}

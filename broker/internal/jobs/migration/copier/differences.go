@@ -1,0 +1,74 @@
+package copier
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// differences lists the changes and deletions that Sync does not copy, and that affect logins or messages.
+// Users and their rights come first.
+func (c *Copier) differences(old *adapted, there, here inventory) (list []apitypes.LeftOut) {
+	if !old.live {
+		return nil
+	}
+	add := func(o object, reason string) {
+		list = append(list, apitypes.LeftOut{Kind: o.kind, Vhost: o.vhost, Name: o.name, Reason: reason})
+	}
+	federating := inventoryOf(old.links)
+	for o, mine := range here {
+		was, remembered := c.known[o.fingerprint()]
+		b, isBinding := mine.(*topology.Binding)
+		x, _ := mine.(*topology.Exchange)
+		switch {
+		case federating[o] != nil && differenceOf(federating[o], mine) == "": // The finish has added the federation settings.
+		case there[o] != nil:
+			if reason := differenceOf(there[o], mine); reason != "" {
+				add(o, reason)
+			}
+		case !remembered, x != nil && x.AutoDelete, isAccess(o) && o.name == c.config.Owner:
+		case !isBinding && was == shared:
+			add(o, "the old broker no longer lists it, but it stays in this cluster")
+		case isBinding && was == local && there.canBind(b):
+			add(o, "only this cluster binds it to '"+b.Source+"', so it misses the messages that are published at the old broker")
+		}
+	}
+	for o := range there {
+		if was, remembered := c.known[o.fingerprint()]; o.kind == queueKind && here[o] == nil && remembered && was == shared {
+			add(o, "it was deleted in this cluster, so it misses the messages that are published here")
+		}
+	}
+	rank := map[string]int{userKind: -3, permissionKind: -2, topicKind: -1}
+	slices.SortFunc(list, func(a, b apitypes.LeftOut) int {
+		return cmp.Or(cmp.Compare(rank[a.Kind], rank[b.Kind]), cmp.Compare(a.String(), b.String()))
+	})
+	return list
+}
+
+func isAccess(o object) bool {
+	return o.kind == userKind || o.kind == permissionKind || o.kind == topicKind
+}
+
+// differenceOf says how two versions of a user, a permission or a policy differ, or returns "".
+func differenceOf(there, here any) string {
+	switch here := here.(type) {
+	case *definitions.User:
+		// The same password has different hashes if it was set on each side. Nobody can tell that from a change.
+		if u := there.(*definitions.User); u.Password == nil && !sameLogin(&u.User, &here.User) {
+			return "its password hash or its tags differ between the two sides"
+		}
+	case *topology.Policy:
+		if !here.SameAs(*there.(*topology.Policy)) {
+			return "it differs between the two sides"
+		}
+	case *topology.Permission, *topology.TopicPermission:
+		if !reflect.DeepEqual(there, here) {
+			return "it differs between the two sides"
+		}
+	}
+	return ""
+}

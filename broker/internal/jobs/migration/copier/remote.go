@@ -1,0 +1,135 @@
+package copier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// remote makes changes at the old broker over AMQP, which needs no tag. It holds one connection at most,
+// and only while there is work, because hosted services limit the number of connections.
+type remote struct {
+	dial func(ctx context.Context, vhost string) (*links.End, error)
+	end  *links.End
+	// unreachable holds the error of each vhost whose connection has failed in this round.
+	unreachable map[string]error
+}
+
+// do calls fn with a channel in a vhost. It returns the old broker's refusal, or any other failure as err.
+func (r *remote) do(ctx context.Context, vhost string, fn func(*amqp091.Channel) error) (refusal *amqp091.Error, err error) {
+	if r.end != nil && (r.end.Vhost != vhost || r.end.Connection.IsClosed()) {
+		r.close()
+	}
+	if r.end == nil && r.unreachable[vhost] == nil {
+		r.end, r.unreachable[vhost] = r.dial(ctx, vhost)
+	}
+	if err := r.unreachable[vhost]; err != nil {
+		return nil, err
+	}
+	if r.end.Channel.IsClosed() {
+		ch, err := r.end.Connection.Channel()
+		if err != nil {
+			return nil, err
+		}
+		r.end.Channel = ch
+	}
+	if err = fn(r.end.Channel); errors.As(err, &refusal) && refusal.Server && refusal.Code != amqp091.ConnectionForced {
+		return refusal, nil
+	}
+	return nil, err
+}
+
+func (r *remote) close() {
+	if r.end != nil {
+		r.end.Close()
+		r.end = nil
+	}
+}
+
+// inOrder sorts objects by vhost. Within a vhost, bindings come last.
+func inOrder(in inventory) []object {
+	rank := map[string]int{exchangeKind: 0, queueKind: 1, bindingKind: 2}
+	return slices.SortedFunc(maps.Keys(in), func(a, b object) int {
+		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(rank[a.kind], rank[b.kind]), cmp.Compare(a.name, b.name), cmp.Compare(a.detail, b.detail))
+	})
+}
+
+// changeOld copies additions and unbindings to the old broker. It also removes from d.here each unbinding
+// that the old broker does not confirm.
+func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
+	if c.config.Dial == nil {
+		clear(d.here.unbind)
+		return nil
+	}
+	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
+	defer r.close()
+	try := func(o object, what string, fn func(*amqp091.Channel) error) bool {
+		refusal, err := r.do(ctx, o.vhost, fn)
+		if refusal != nil {
+			c.refuse(o, "the old broker refuses to "+what+" it: "+refusal.Reason)
+		} else if err != nil && failure == nil {
+			failure = fmt.Errorf("%s the %s '%s' in '%s' at the old broker: %w", what, o.kind, o.name, o.vhost, err)
+		}
+		return refusal == nil && err == nil
+	}
+	for _, o := range inOrder(d.old.add) {
+		if try(o, "declare", func(ch *amqp091.Channel) error { return declare(ch, d.old.add[o]) }) {
+			c.known[o.fingerprint()] = shared
+		}
+	}
+	for _, o := range inOrder(d.old.unbind) {
+		b := d.old.unbind[o].(*topology.Binding)
+		if try(o, "remove", func(ch *amqp091.Channel) error { return unbind(ch, b) }) {
+			delete(c.known, o.fingerprint()) // If a client binds again, that binding is new.
+		}
+	}
+	// While a queue's node is down, RabbitMQ may list the queue without its bindings. That is no unbinding.
+	// The first round probes too, so the second round's list is newer than a probe that has succeeded.
+	for _, o := range inOrder(d.here.doubted) {
+		refusal, err := r.do(ctx, o.vhost, func(ch *amqp091.Channel) error { return probe(ch, d.here.doubted[o].(*topology.Binding)) })
+		if refusal != nil || err != nil {
+			delete(d.here.unbind, o)
+			delete(c.missing, o.fingerprint())
+		}
+	}
+	return failure
+}
+
+// probe fails unless the destination of a binding is available.
+func probe(ch *amqp091.Channel, b *topology.Binding) error {
+	if b.ToExchange {
+		return ch.ExchangeDeclarePassive(b.Destination, amqp091.ExchangeFanout, true, false, false, false, nil)
+	}
+	_, err := ch.QueueDeclarePassive(b.Destination, true, false, false, false, nil)
+	return err
+}
+
+func declare(ch *amqp091.Channel, definition any) (err error) {
+	switch v := definition.(type) {
+	case *topology.Exchange:
+		err = ch.ExchangeDeclare(v.Name, v.Kind, v.Durable, v.AutoDelete, v.Internal, false, links.ClientTable(v.Arguments))
+	case *topology.Queue:
+		_, err = ch.QueueDeclare(v.Name, v.Durable, false, false, false, links.ClientTable(v.Arguments))
+	case *topology.Binding:
+		if v.ToExchange {
+			return ch.ExchangeBind(v.Destination, v.RoutingKey, v.Source, false, links.ClientTable(v.Arguments))
+		}
+		err = ch.QueueBind(v.Destination, v.RoutingKey, v.Source, false, links.ClientTable(v.Arguments))
+	}
+	return err
+}
+
+func unbind(ch *amqp091.Channel, b *topology.Binding) error {
+	if b.ToExchange {
+		return ch.ExchangeUnbind(b.Destination, b.RoutingKey, b.Source, false, links.ClientTable(b.Arguments))
+	}
+	return ch.QueueUnbind(b.Destination, b.RoutingKey, b.Source, links.ClientTable(b.Arguments))
+}

@@ -1,0 +1,123 @@
+package migration
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// This file ends a migration: it holds the phases of the step finish, and the step cancel.
+
+// removeTimeout limits the removal of one vhost's helper objects.
+const removeTimeout = 30 * time.Second
+
+// prepareLockOut does the work that needs new connections to the old broker. It can't follow the last
+// drain, because a client could slip in together with those connections.
+func (d *driver) prepareLockOut(ctx context.Context) error {
+	if _, err := d.old.Identify(ctx); err != nil { // The removal must wait while the old broker is down.
+		return err
+	}
+	if err := d.unlock(ctx, d.isNeededByBridges); err != nil { // An earlier attempt may have locked itself out.
+		return err
+	}
+	d.show("the helper objects are being removed", "")
+	// A new user that came after the lock-out would bring its limit of 0 to this cluster.
+	if err := withCopier(d.session, func(c *copier.Copier) error { syncOnce(ctx, d.session, c); return nil }); err != nil {
+		return err
+	}
+	remarks := d.removeHelpers(ctx)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return d.remark(ctx, remarks...)
+}
+
+// cleanUp makes the links that the step make has held back. On the way back, it removes the helper objects.
+func (d *driver) cleanUp(ctx context.Context, r *record) error {
+	var remarks, leftOut []string
+	if r.Back {
+		d.show("the helper objects are being removed", "")
+		remarks = d.removeHelpers(ctx)
+	} else {
+		d.show("the shovels and federation links are being made", "")
+		var err error
+		if leftOut, remarks, err = makeHeldBack(ctx, d.session); err != nil && !r.Forced {
+			return fmt.Errorf("making the shovels and federation links: %w", err)
+		} else if err != nil {
+			remarks = append(remarks, "the shovels and federation links were not made: "+err.Error())
+		}
+		remarks = append(remarks, d.leftAtUpstreams(ctx)...)
+	}
+	if r.locksOut() {
+		v := &survey{mode: r.mode()}
+		if v.readClients(ctx, d.session); len(v.clients) > 0 { // An unknown number is no reason to stay.
+			remarks = append(remarks, clientsRemain(len(v.clients), false)+", and their messages stay there")
+		}
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	r.addLeftOut(leftOut)
+	r.addRemarks(remarks...)
+	return d.close(ctx, r)
+}
+
+// removeHelpers returns a text for each vhost in which helper objects may remain.
+func (d *driver) removeHelpers(ctx context.Context) (remarks []string) {
+	if len(d.source.URIs) == 0 {
+		return nil
+	}
+	for _, vhost := range d.vhosts {
+		limited, cancel := context.WithTimeout(ctx, removeTimeout)
+		if err := links.Guard(d.logger, func() error { return newBridges(d.session, vhost).CleanUp(limited) }); err != nil {
+			remarks = append(remarks, fmt.Sprintf("objects named %s* may remain in vhost '%s': %v", links.MigrationPrefix, vhost, err))
+		}
+		cancel()
+	}
+	return remarks
+}
+
+// close ends the migration, and removes the secrets from the topology. Its log keeps them for a while.
+func (d *driver) close(ctx context.Context, r *record) error {
+	r.moveTo(position{Step: apitypes.StepDone, Back: r.Back})
+	r.Source = apitypes.MigrationSource{Vhosts: r.Source.Vhosts, Ordered: r.Source.Ordered}
+	notes := make(map[string]string)
+	d.metadata.View(func(s *topology.State) {
+		for name := range s.MigrationValues() {
+			if strings.HasPrefix(name, notePrefix) {
+				notes[name] = ""
+			}
+		}
+	})
+	// One commit ends the migration and erases the notes. If a request comes between, this phase runs again.
+	d.logger.Info("the migration is done", "back", r.Back)
+	return commit(ctx, d.metadata, appendValues(topology.AppendSwapMigration(nil, d.fence, r.stored.Value, encode(r), ""), d.fence, notes))
+}
+
+// cancel undoes the lock-out and the handover, removes the helper objects if it can, and forgets the
+// migration. Only a repeated request may leave the old broker locked, or without its links.
+func (d *driver) cancel(ctx context.Context, r *record) error {
+	if err := d.unlock(ctx, func(string) bool { return true }); err != nil && !r.Forced {
+		return fmt.Errorf("the old broker may still refuse its clients: cancel again to leave it so. The cause: %w", err)
+	} else if err != nil {
+		d.logger.Warn("the cancelled migration may leave the old broker locked", "err", err)
+	}
+	if err := d.giveLinksBack(ctx, r.Forced); err != nil && !r.Forced {
+		return fmt.Errorf("the old broker does not run its links again yet: cancel again to keep them in this cluster. The cause: %w", err)
+	} else if err != nil {
+		d.logger.Warn("the cancelled migration leaves the old broker's shovels and federation links in this cluster", "err", err)
+	}
+	d.show("the helper objects are being removed", "")
+	limited, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	for _, remark := range d.removeHelpers(limited) {
+		d.logger.Warn("the cancelled migration could not clean up", "problem", remark)
+	}
+	return forget(ctx, d.metadata, d.fence)
+}

@@ -1,0 +1,312 @@
+package migration
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// This file takes the old broker's shovels and federation links over. The finish does this in turn:
+//
+//  1. It stores the links in a note.
+//  2. It starts those links here that must overlap: see copier.Link.Overlaps.
+//  3. It waits until they run, and until the old links have emptied their queues at the upstreams.
+//  4. It deletes the links at the old broker.
+//  5. After the last drain, it starts the other shovels.
+//
+// This cluster can't simply continue with an old link's upstream queue, because RabbitMQ deletes that
+// queue when the link stops.
+
+const (
+	linksNote = "links"
+	// handoverLevel is the format level from which every broker knows linksNote and position.Links.
+	handoverLevel = 4
+)
+
+// handover is the content of linksNote. Its JSON is a stored format.
+type handover struct {
+	copier.Handover
+	Feeds []oldbroker.Feed
+	// OldNames holds the names that the old cluster may have given to its upstream queues.
+	OldNames []string
+	// Stopping is set before the first link is deleted at the old broker.
+	Stopping bool
+}
+
+// handover returns an empty value before the finish has stored one.
+func (s *session) handover() *handover {
+	h := &handover{}
+	_ = json.Unmarshal([]byte(s.note(linksNote)), h) // The note may be empty.
+	return h
+}
+
+// takesLinks reports whether the finish can take the old broker's links over.
+func (s *session) takesLinks(ctx context.Context) (bool, error) {
+	if s.copying.Metadata.FormatLevel() < handoverLevel || !s.old.HasAMQP() || !s.old.HasAPI() {
+		return false, nil
+	}
+	return s.old.IsAdministrator(ctx)
+}
+
+// planHandover returns an empty plan if the finish can't take the links over.
+func (s *session) planHandover(ctx context.Context) (h *handover, err error) {
+	h = &handover{}
+	if takes, err := s.takesLinks(ctx); !takes {
+		return h, err
+	}
+	if h.OldNames, err = s.old.ClusterNames(ctx); err != nil {
+		return h, err
+	}
+	if h.Feeds, err = s.old.Feeds(ctx); err != nil {
+		return h, err
+	}
+	return h, withCopier(s, func(c *copier.Copier) (err error) {
+		h.Handover, err = c.PlanHandover(ctx, len(h.Feeds) > 0, h.OldNames)
+		return err
+	})
+}
+
+// checkHandover returns an error if a link would keep the last drain from ending.
+func (s *session) checkHandover(ctx context.Context) error {
+	h, err := s.planHandover(ctx)
+	if i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Stays() && !l.Idle }); i >= 0 {
+		return fmt.Errorf("the finish can't take over the %s, because %s: move that link yourself, or force the finish",
+			h.Links[i], h.Links[i].Stopped)
+	} else if err == nil && len(h.Links) == 0 {
+		return errOwnLinks
+	}
+	return err
+}
+
+var errOwnLinks = errors.New("the old broker still runs shovels or federation links that the finish can't stop: " +
+	"request the drain, force the finish once the migration is ready, and then delete them there at once")
+
+// handOver makes one try to end the phase in which position.Links is set. The bridges run meanwhile.
+func (d *driver) handOver(ctx context.Context, r *record, v *survey) error {
+	if d.upSince.IsZero() || v.down != "" && !r.Forced {
+		d.upSince = time.Now()
+	}
+	// A link needs a moment to start, and to return after the loss of a node.
+	patient := time.Since(d.upSince) < d.timing.Quiet
+	problem := errors.New(v.down)
+	if v.down == "" || r.Forced {
+		problem = d.stopOldLinks(ctx, patient, r.Forced && !patient)
+	}
+	if problem != nil && (patient || !r.Forced) {
+		d.show("the shovels and federation links are being taken over: "+problem.Error(), v.down)
+		return base.Sleep(ctx, d.timing.Poll)
+	}
+	return d.change(ctx, r.position, func(r *record) {
+		if r.Links = false; problem != nil {
+			r.addRemarks("some links were not stopped at the old broker: " + problem.Error())
+		}
+	})
+}
+
+// stopOldLinks does the steps 1 to 4. If forced, it stops the plain shovels even though the other links must go on.
+func (d *driver) stopOldLinks(ctx context.Context, patient, forced bool) (err error) {
+	h := d.handover()
+	if len(h.Links) == 0 {
+		if h, err = d.planHandover(ctx); err != nil || len(h.Links) == 0 {
+			return err
+		}
+		if i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Idle }); i >= 0 && patient {
+			return fmt.Errorf("the %s does not run at the old broker", h.Links[i])
+		}
+		if err := d.saveNote(ctx, linksNote, encode(h)); err != nil {
+			return err
+		}
+	}
+	if !d.overlapping {
+		if err := withCopier(d.session, func(c *copier.Copier) error { return c.StartOverlap(ctx) }); err != nil {
+			return err
+		}
+		d.overlapping, d.upSince, forced = true, time.Now(), false
+	}
+	unproven := d.twice(ctx, func() error { return d.checkOverlap(ctx, h) })
+	if unproven != nil && !forced {
+		return unproven
+	}
+	h.Stopping = true
+	if err := d.saveNote(ctx, linksNote, encode(h)); err != nil {
+		return err
+	}
+	for _, l := range h.Links {
+		if !l.Stays() && (unproven == nil || !l.Overlaps()) {
+			if err := d.old.DeleteParameter(ctx, l.Parameter); err != nil {
+				return err
+			}
+		}
+	}
+	return unproven
+}
+
+// twice repeats a check after a pause, in which a link can pass the messages that it has received.
+func (d *driver) twice(ctx context.Context, check func() error) error {
+	if err := check(); err != nil {
+		return err
+	}
+	return cmp.Or(base.Sleep(ctx, d.timing.Look), check())
+}
+
+// checkOverlap returns nil if no message is lost when the overlapping links stop at the old broker.
+func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
+	var here []apitypes.Link
+	if _, err := d.callHere(ctx, http.MethodGet, "links", nil, &here); err != nil {
+		return err
+	}
+	for _, l := range h.Links {
+		if l.Stays() || !l.Overlaps() {
+			continue
+		}
+		if has, err := d.old.HasParameter(ctx, l.Parameter); err != nil {
+			return err
+		} else if !has { // An earlier attempt has stopped it.
+			continue
+		}
+		isShovel := l.Component == topology.ShovelComponent
+		mine := slices.DeleteFunc(slices.Clone(here), func(m apitypes.Link) bool {
+			return m.Vhost != l.Vhost || isShovel != (m.Kind == apitypes.LinkShovel) || cmp.Or(m.Upstream, m.Name) != l.Name
+		})
+		if i := slices.IndexFunc(mine, func(m apitypes.Link) bool { return m.State != apitypes.LinkRunning }); i >= 0 {
+			return fmt.Errorf("the %s does not run in this cluster%s", l, because(mine[i].Reason))
+		} else if isShovel && len(mine) == 0 {
+			return fmt.Errorf("the %s is missing in this cluster", l)
+		}
+		if err := cmp.Or(d.old.CheckAlarms(ctx), d.checkFeeds(ctx, h, l, h.OldNames, []string{d.clusterName()})); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *session) clusterName() (name string) {
+	s.copying.Metadata.View(func(state *topology.State) { name = state.ClusterName() })
+	return name
+}
+
+// upstreamQueue is the queue that a federated exchange of some cluster has at its upstream.
+type upstreamQueue struct {
+	cluster, text    string
+	ready, consumers int
+}
+
+type feedQueues map[oldbroker.Feed][]upstreamQueue
+
+// upstreamQueues returns the existing queues of the given clusters, for each feed of an upstream.
+func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link, clusters []string) (feedQueues, error) {
+	feeds := slices.DeleteFunc(slices.Clone(h.Feeds), func(f oldbroker.Feed) bool { return f.Vhost != l.Vhost || f.Upstream != l.Name })
+	if len(feeds) == 0 || l.Component != topology.UpstreamComponent {
+		return nil, nil
+	}
+	a := &links.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}
+	end, err := a.Dial(ctx, l.URIs())
+	if err != nil {
+		return nil, err
+	}
+	defer end.Close()
+	if end.Local { // The upstream is the old broker itself, so the drain covers those queues.
+		return nil, nil
+	}
+	found := make(feedQueues)
+	for _, f := range feeds {
+		found[f] = nil
+		for _, cluster := range clusters {
+			name := f.Queue(cluster, end.Vhost)
+			ready, consumers, exists, err := end.CountQueue(name)
+			if err != nil {
+				return nil, err
+			} else if exists {
+				found[f] = append(found[f], upstreamQueue{cluster, fmt.Sprintf("the queue '%s' at %s", name, end.URI), ready, consumers})
+			}
+		}
+	}
+	return found, nil
+}
+
+// checkFeeds returns nil if the cluster that stays consumes at an upstream, and the leaving cluster has
+// emptied its queues there. Each cluster is given by its names.
+func (s *session) checkFeeds(ctx context.Context, h *handover, l copier.Link, leaving, staying []string) error {
+	found, err := s.upstreamQueues(ctx, h, l, slices.Concat(leaving, staying))
+	for f, queues := range found {
+		var leaves, stays bool
+		for _, q := range queues {
+			switch isLeaving := slices.Contains(leaving, q.cluster); {
+			case isLeaving && slices.Contains(staying, q.cluster):
+				return fmt.Errorf("both clusters use %s: give this cluster another name", q.text)
+			case isLeaving && q.ready > 0:
+				return fmt.Errorf("%s still has %s", q.text, counted(uint64(q.ready), "message"))
+			default:
+				leaves, stays = leaves || isLeaving, stays || !isLeaving && q.consumers > 0
+			}
+		}
+		if !stays || !leaves && f.Running {
+			return fmt.Errorf("the %s does not have a queue of each cluster for the exchange '%s'", l, f.Exchange)
+		}
+	}
+	return err
+}
+
+// leftAtUpstreams names the queues that no link uses any more. It gives a renamed link the time to
+// empty and delete its former queue.
+func (d *driver) leftAtUpstreams(ctx context.Context) (remarks []string) {
+	h := d.handover()
+	unused := slices.DeleteFunc(append(h.OldNames, h.Interim), func(name string) bool { return name == "" || name == d.clusterName() })
+	for end := time.Now().Add(3 * d.timing.Quiet); ; remarks = nil {
+		for _, l := range slices.DeleteFunc(slices.Clone(h.Links), copier.Link.Stays) {
+			found, err := d.upstreamQueues(ctx, h, l, unused)
+			if err != nil {
+				remarks = append(remarks, fmt.Sprintf("the %s may keep queues 'federation: … -> NAME' for the names %q: %v", l, unused, err))
+			}
+			for _, queues := range found {
+				for _, q := range queues {
+					remarks = append(remarks, q.text+" has no link any more, and may keep filling: check its messages, and delete it")
+				}
+			}
+		}
+		if len(remarks) == 0 || time.Now().After(end) || base.Sleep(ctx, d.timing.Look) != nil {
+			return remarks
+		}
+	}
+}
+
+// giveLinksBack undoes the handover. If it fails and forced is set, this cluster keeps the links.
+func (d *driver) giveLinksBack(ctx context.Context, forced bool) error {
+	h := d.handover()
+	restore := func() error {
+		for _, l := range slices.DeleteFunc(slices.Clone(h.Links), copier.Link.Stays) {
+			if err := d.old.RestoreParameter(ctx, l.Parameter); err != nil {
+				return err
+			}
+		}
+		for _, l := range h.Links {
+			var here topology.Parameter
+			if d.metadata.View(func(s *topology.State) { here = topology.ByKey(s.Parameters())[l.Key()] }); here.Owner != "" {
+				if err := d.checkFeeds(ctx, h, l, []string{d.clusterName()}, h.OldNames); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	var err error
+	if h.Stopping {
+		err = d.twice(ctx, restore)
+	}
+	if err != nil && !forced {
+		return err
+	}
+	return cmp.Or(withCopier(d.session, func(c *copier.Copier) error { return c.UndoHandover(ctx, err == nil) }), err)
+}

@@ -1,0 +1,51 @@
+package migration
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// look is the step look. It changes nothing on either side.
+func look(ctx context.Context, s *session) (apitypes.MigrationReport, error) {
+	_, id := s.attempt.Config.Cluster()
+	return s.old.Look(ctx, oldbroker.LookConfig{
+		ClusterID: id, FreeDisk: freeDisk(ctx, s), Ordered: s.source.Ordered,
+		Preview: func(ctx context.Context, old apitypes.OldBroker, definitions []byte) (oldbroker.Preview, error) {
+			return preview(ctx, s, exportOf(old, definitions, false))
+		},
+	})
+}
+
+// preview tries the step make with the given definitions.
+func preview(ctx context.Context, s *session, export copier.Export) (oldbroker.Preview, error) {
+	c := s.copying
+	c.Logger, c.Owner, c.Vhosts, c.OwnURIs = s.logger, s.attempt.Owner, s.source.Vhosts, s.attempt.OwnURIs
+	c.OldPassword, c.RunningLinks = s.old.PasswordOf(c.Owner), s.old.RunningLinks
+	c.Read = func(context.Context) (copier.Export, error) { return export, nil }
+	result, err := copier.New(c).Preview(ctx)
+	return oldbroker.Preview{Imported: result.Imported, Comes: totalsOf(result), HeldBack: result.HeldBack, Policies: result.Policies}, err
+}
+
+func totalsOf(result copier.Result) apitypes.MigrationTotals {
+	n := result.Coming
+	return apitypes.MigrationTotals{Users: n["user"], Policies: n["policy"], Exchanges: n["exchange"], Queues: n["queue"], Bindings: n["binding"]}
+}
+
+// freeDisk returns the bytes that the fullest broker can store before its disk alarm, or -1 if no
+// broker has told its free space.
+func freeDisk(ctx context.Context, s *session) int64 {
+	least := int64(-1)
+	var nodes []apitypes.Node
+	if _, err := s.callHere(ctx, "GET", "nodes", nil, &nodes); err != nil {
+		return least
+	}
+	for _, node := range nodes {
+		if free := max(node.DiskFree-node.DiskFreeLimit, 0); node.DiskFree > 0 && (least < 0 || free < least) {
+			least = free
+		}
+	}
+	return least
+}

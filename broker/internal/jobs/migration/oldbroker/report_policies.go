@@ -1,0 +1,59 @@
+package oldbroker
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// checkPolicies compares the settings that policies give to each queue on both sides.
+func (s *survey) checkPolicies(f *findings) {
+	attach := make(map[string]func(*topology.Queue))
+	for _, vhost := range s.vhosts {
+		attach[vhost], _ = topology.Preview(s.preview.Policies[vhost]) // The import has checked the patterns.
+	}
+	var differing, unknown []string
+	for _, q := range s.queues {
+		if !q.IsBridged() || attach[q.Vhost] == nil {
+			continue
+		}
+		here, mine := map[string]any{}, &topology.Queue{Name: q.Name, Type: q.Type}
+		if attach[q.Vhost](mine); mine.Policies() != nil {
+			here = mine.Policies().Definition
+		}
+		if !q.showsPolicy && len(s.preview.Policies[q.Vhost]) > 0 {
+			unknown = append(unknown, s.label(q.QueueName))
+		} else if list := policyDifferences(q.Policy, here); len(list) > 0 {
+			differing = append(differing, s.label(q.QueueName)+": "+strings.Join(list, "; "))
+		}
+	}
+	f.about(differing, warning, "effective-policies",
+		"Policies give these queues other settings in this cluster. A TTL or a limit may drop messages here.",
+		"Change the policies at the old broker before the start, until both sides agree. A later change is not copied. "+
+			"RabbitMQ's statistics lag: if you have just changed a policy, look again in 10 s.")
+	f.about(unknown, unread, "effective-policies",
+		"The old broker doesn't tell which policies apply to these queues, so the report can't compare them.",
+		"After the start, check the queues with 'mirrormq queue show'.")
+}
+
+// policyDifferences skips the settings that only choose how RabbitMQ stores a queue.
+func policyDifferences(there, here map[string]any) (list []string) {
+	text := func(value any) string {
+		if encoded, _ := json.Marshal(value); value != nil { // Each value comes from JSON, or has passed the checks of a policy.
+			return string(encoded)
+		}
+		return "not set"
+	}
+	both := make(map[string]any)
+	maps.Copy(both, there)
+	maps.Copy(both, here)
+	for _, name := range sortedKeys(both) {
+		if a, b := text(there[name]), text(here[name]); a != b && name != "queue-version" && !strings.HasPrefix(name, "ha-") {
+			list = append(list, fmt.Sprintf("%s is %s there, and %s here", name, a, b))
+		}
+	}
+	return list
+}

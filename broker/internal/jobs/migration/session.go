@@ -1,0 +1,136 @@
+package migration
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+const (
+	// maxWarnings limits the warnings in the status.
+	maxWarnings = 50
+)
+
+// Call sends a request to this broker's HTTP API with a user's rights, without a socket. The path
+// follows "/api/", and may have a query. The request's body is encoded as JSON, and the answer is
+// decoded into result; both may be nil. A status of 300 or more comes with an error.
+type Call func(ctx context.Context, user, method, path string, body, result any) (status int, err error)
+
+// mode tells the bridges what to do.
+type mode struct {
+	// back is set if the old broker is the side that stays.
+	back bool
+	// drain is set if all messages go to the side that stays, without waiting for demand.
+	drain bool
+	// last is set during the last drain, in which the old broker's links count as clients.
+	last bool
+}
+
+// session holds what the parts of a migration share during one attempt. Its methods are safe from any
+// goroutine.
+type session struct {
+	// attempt.Owner is the administrator, and attempt.Config.Metadata is this broker's topology.
+	attempt *links.Attempt
+	// id is random, and stays the same for the whole migration.
+	id     string
+	source apitypes.MigrationSource
+	// vhosts and oldBroker come from the report at the start of the migration.
+	vhosts    []string
+	oldBroker apitypes.OldBroker
+	old       *oldbroker.Client
+	timing    Timing
+	logger    *slog.Logger
+	call      Call
+	counts    *counts
+	// copying has the fields Metadata, Definitions and Parse.
+	copying copier.Config
+	relays  relays
+	own     ownConnections
+	// hasDeadNode comes from the latest survey.
+	hasDeadNode atomic.Bool
+
+	mu struct {
+		sync.Mutex
+		mode     mode
+		changed  chan struct{} // closed and replaced when the mode changes
+		warnings map[string]string
+	}
+}
+
+// dialOld connects to a vhost of the old broker. The caller must close the End.
+func (s *session) dialOld(ctx context.Context, vhost string) (*links.End, error) {
+	end, err := s.attempt.DialVhost(ctx, s.source.URIs, vhost)
+	if err == nil {
+		address, _ := netip.ParseAddrPort(end.Connection.LocalAddr().String()) // An unknown address matches by its user.
+		s.own.add(&ownConnection{address: address, user: end.User, vhost: vhost, isClosed: end.Connection.IsClosed})
+	}
+	return end, err
+}
+
+// dialHere connects to a vhost of this cluster, without a socket. The caller must close the End.
+func (s *session) dialHere(ctx context.Context, vhost string) (*links.End, error) {
+	return s.attempt.DialVhost(ctx, []string{"amqp://"}, vhost)
+}
+
+// callHere is Call with the rights of the migration's administrator.
+func (s *session) callHere(ctx context.Context, method, path string, body, result any) (status int, err error) {
+	return s.call(ctx, s.attempt.Owner, method, path, body, result)
+}
+
+// mode returns the present mode, and a channel that is closed when the mode changes.
+func (s *session) mode() (mode, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.changed == nil {
+		s.mu.changed = make(chan struct{})
+	}
+	return s.mu.mode, s.mu.changed
+}
+
+func (s *session) setMode(m mode) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.mode != m && s.mu.changed != nil {
+		close(s.mu.changed)
+		s.mu.changed = nil
+	}
+	s.mu.mode = m
+}
+
+// warn shows a text in the status, in place of the earlier text with the same key. An empty text
+// removes the warning. A new text is also logged.
+func (s *session) warn(key, text string) {
+	if s.setWarning(key, text) {
+		s.logger.Warn("the migration has a problem", "problem", text)
+	}
+}
+
+func (s *session) setWarning(key, text string) (isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, there := s.mu.warnings[key]
+	if text == "" || !there && len(s.mu.warnings) >= maxWarnings {
+		delete(s.mu.warnings, key)
+		return false
+	}
+	if s.mu.warnings == nil {
+		s.mu.warnings = make(map[string]string)
+	}
+	s.mu.warnings[key] = text
+	return old != text
+}
+
+func (s *session) warnings() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Compact(slices.Sorted(maps.Values(s.mu.warnings)))
+}

@@ -1,0 +1,250 @@
+// Package alarms watches a broker's memory and free disk space. While either is beyond its limit, the
+// cluster blocks publishers; consuming and acking continue.
+package alarms
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"runtime/metrics"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+	"github.com/mirrormq/mirrormq/internal/host/pulse"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// alarmInterval is how often memory and disk are checked. RabbitMQ waits up to 10 s between checks,
+// but at 100 MB/s a disk can fill up in less time than that.
+const alarmInterval = 250 * time.Millisecond
+
+// The interval between checks grows to idleInterval while two conditions hold. First, memory use and
+// free disk space change by less than idleChange between checks. Second, each of them is more than
+// idleHeadroom away from its limit. The longer interval is safe, because a broker can't use up
+// idleHeadroom in one second.
+const (
+	idleInterval = time.Second
+	idleChange   = 1 << 20
+	idleHeadroom = 2 << 30
+)
+
+const freeSpaceInterval = 5 * time.Second
+
+// holdersTimeout bounds how long the log line of a memory alarm, and so the next check, waits for the groups.
+const holdersTimeout = time.Second
+
+// Config holds a Monitor's limits and dependencies.
+type Config struct {
+	// Data is a directory on the watched disk.
+	Data string
+	// MemoryLimit is the maximum memory use. DiskFreeLimit is the minimum free disk space. Both are
+	// in bytes.
+	MemoryLimit, DiskFreeLimit int64
+	Log                        *log.Log
+	// FreeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
+	FreeSpace func()
+	// MemoryUses returns the memory of the queues on this broker. It leaves out the groups that don't
+	// answer before the context ends.
+	MemoryUses func(context.Context) []queue.MemoryUse
+	Logger     *slog.Logger
+}
+
+// Monitor measures memory and free disk space.
+type Monitor struct {
+	Config
+	memory, disk               atomic.Bool
+	usedMemory, freeDisk       atomic.Int64
+	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
+	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
+	// Only the goroutine that runs Watch uses the fields below.
+	freedAt     time.Time
+	memoryCheck memoryCheck
+}
+
+// New returns a monitor. It measures nothing until Watch is called.
+func New(c Config) *Monitor {
+	m := &Monitor{Config: c, checks: make(chan chan struct{})}
+	m.memoryLimit.Store(c.MemoryLimit)
+	m.diskFreeLimit.Store(c.DiskFreeLimit)
+	return m
+}
+
+// SetMemoryLimit changes the maximum memory use, in bytes.
+func (m *Monitor) SetMemoryLimit(bytes int64) { m.memoryLimit.Store(bytes) }
+
+// SetDiskFreeLimit changes the minimum free disk space, in bytes.
+func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.diskFreeLimit.Store(bytes) }
+
+// CheckNow makes Watch check at once, and waits until the alarms reflect the current limits.
+func (m *Monitor) CheckNow(ctx context.Context) error {
+	done := make(chan struct{})
+	select {
+	case m.checks <- done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// CheckMemory is like CheckNow, but checks only if the memory alarm may have become due. Otherwise it
+// takes a few microseconds.
+func (m *Monitor) CheckMemory(ctx context.Context) {
+	if limit := m.memoryLimit.Load(); limit > 0 && !m.memory.Load() && memoryInUse() > limit {
+		_ = m.CheckNow(ctx) // The caller's next step fails too if ctx has ended.
+	}
+}
+
+// Resources describes a broker's memory and disk usage.
+type Resources struct {
+	MemoryUsed, MemoryLimit int64
+	DiskFree, DiskFreeLimit int64
+	MemoryAlarm, DiskAlarm  bool
+	// Alarm says why publishers are blocked, or is "".
+	Alarm string
+}
+
+// collectEvery is the number of checks per garbage collection during a memory alarm. The
+// result is one collection per second.
+const collectEvery = 4
+
+// A memory alarm ends when the use is a twentieth below the limit, or after withinChecks checks (5 s) at
+// or below the limit. So it doesn't go on and off with each message that a consumer takes.
+const clearFraction, withinChecks = 20, 20
+
+// memoryCheck decides on the memory alarm. It distinguishes garbage from live memory by forcing a
+// collection. Blocked publishers allocate nothing, so the runtime might not collect on its own for
+// two minutes, and an alarm that a short burst has raised could last that long.
+type memoryCheck struct {
+	lasted int // the number of checks for which the alarm has been on
+	within int // the number of the latest of these checks that were within the limit
+}
+
+// check returns the memory use that measure reports, and whether the alarm is on. It collects garbage
+// before it raises the alarm, and then once in collectEvery checks.
+func (c *memoryCheck) check(limit int64, measure func() int64, collect func()) (used int64, alarm bool) {
+	mark := limit
+	if c.lasted > 0 {
+		mark -= limit / clearFraction
+	}
+	if used = measure(); limit > 0 && used > mark && c.lasted%collectEvery == 0 {
+		collect()
+		used = measure()
+	}
+	if c.lasted, c.within = c.lasted+1, c.within+1; used > limit {
+		c.within = 0
+	}
+	if limit <= 0 || used <= mark || c.within == withinChecks {
+		*c = memoryCheck{}
+	}
+	return used, c.lasted > 0
+}
+
+// Watch checks memory and disk until ctx ends. Whenever the result of Reason changes, Watch passes
+// the new value to the callback.
+func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
+	tick := pulse.New(alarmInterval)
+	defer tick.Stop()
+	update := func() {
+		if m.check() {
+			changed(m.Reason())
+			m.logChange(ctx)
+		}
+	}
+	for {
+		memory, disk := m.usedMemory.Load(), m.freeDisk.Load()
+		update()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case done := <-m.checks:
+			update()
+			close(done)
+		}
+		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.freeDisk.Load()) && m.hasRoom() {
+			tick.Next(idleInterval)
+		} else {
+			tick.Next(alarmInterval)
+		}
+	}
+}
+
+func (m *Monitor) hasRoom() bool {
+	limit := m.memoryLimit.Load()
+	return (limit <= 0 || limit-m.usedMemory.Load() > idleHeadroom) && m.freeDisk.Load()-m.diskFreeLimit.Load() > idleHeadroom
+}
+
+func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
+
+// check measures memory and disk, and reports whether an alarm was raised or cleared.
+func (m *Monitor) check() (changed bool) {
+	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, runtime.GC)
+	m.usedMemory.Store(used)
+	disk := m.disk.Load()
+	if free, err := machine.FreeDisk(m.Data); err == nil {
+		m.freeDisk.Store(free)
+		m.Log.KeepReserve(free)
+		disk = free < m.diskFreeLimit.Load()
+	}
+	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
+		m.freedAt = time.Now()
+		m.FreeSpace()
+	}
+	hadMemory, hadDisk := m.memory.Swap(memory), m.disk.Swap(disk)
+	return hadMemory != memory || hadDisk != disk
+}
+
+func (m *Monitor) logChange(ctx context.Context) {
+	reason, used := m.Reason(), m.usedMemory.Load()
+	if reason == "" {
+		m.Logger.Info("alarm cleared: publishers are unblocked")
+		return
+	}
+	details := []any{"reason", reason, "memory", used, "disk free", m.freeDisk.Load()}
+	if m.memory.Load() {
+		ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
+		defer cancel()
+		details = append(details, "held by", describeHolders(m.MemoryUses(ctx), used))
+	}
+	m.Logger.Warn("alarm: publishers are blocked", details...)
+}
+
+// Resources returns the current use, limits and alarms of memory and disk.
+func (m *Monitor) Resources() Resources {
+	return Resources{
+		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.memoryLimit.Load(), MemoryAlarm: m.memory.Load(),
+		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Reason(),
+	}
+}
+
+// Reason returns RabbitMQ's text for connection.blocked, or "" if there is no alarm.
+func (m *Monitor) Reason() string {
+	switch memory, disk := m.memory.Load(), m.disk.Load(); {
+	case memory && disk:
+		return "low on memory & disk"
+	case memory:
+		return "low on memory"
+	case disk:
+		return "low on disk"
+	}
+	return ""
+}
+
+// memoryInUse returns the bytes that the runtime has mapped, minus the heap memory that is free or
+// was released to the system.
+func memoryInUse() int64 {
+	sample := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+	}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64()) - int64(sample[1].Value.Uint64()) - int64(sample[2].Value.Uint64())
+}

@@ -1,0 +1,354 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+const (
+	// maxLearnerLag is how many entries a learner may lack when it becomes a voter.
+	maxLearnerLag = 128
+	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
+	// dropped the proposal.
+	proposalTimeout = time.Second
+	// lostSuffix is used after this broker has lost its data and taken a replacement id. The broker's
+	// initial raft id is then listed under the broker's name plus this suffix. Raft still counts the
+	// initial id as a voter, but that id will never vote again.
+	lostSuffix = " (lost)"
+)
+
+// proposedChange records a proposed membership change.
+type proposedChange struct {
+	at     time.Time
+	before replicate.Members
+}
+
+// updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
+// the loop round in which the members change. The update must not wait for the next tick: with an
+// ack quorum below the majority, an election among outdated voters might compare too few logs.
+func (e *election) updateVoters(now time.Time) {
+	if e.group == entry.Topology {
+		e.cluster.admitReplacements(e.node.Members())
+	}
+	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
+		e.told = at
+		e.tellVoters(now, e.node.Members())
+	}
+}
+
+// membershipVersion identifies a version of the layout and a version of raft's membership. Together,
+// the layout and the membership determine the members and their names.
+type membershipVersion struct {
+	layout  *view
+	changes int
+}
+
+func (e *election) membershipVersion() membershipVersion {
+	return membershipVersion{e.cluster.Layout.at.Load(), e.node.MemberChanges()}
+}
+
+func (e *election) tellVoters(now time.Time, m replicate.Members) {
+	layout := e.cluster.Layout
+	e.votes.Store(slices.Contains(m.Voters, layout.id) && !e.node.ReplaysPromised())
+	if copies := layout.countedCopies(e.group); copies > 0 {
+		e.node.SetCopies(copies)
+	}
+	voters := e.voterNames(m)
+	e.elector.SetListeners(slices.DeleteFunc(slices.Clone(layout.Names()), func(name string) bool { return slices.Contains(voters, name) }))
+	if !slices.Equal(voters, e.voters) {
+		e.setVoters(voters)
+		if err := e.elector.SetVoters(now, voters); err != nil {
+			e.cluster.Logger.Error("the elector refused the group's new voters", "group", e.group, "voters", voters, "err", err)
+		}
+		for _, name := range e.cluster.others() {
+			e.elector.PeerUp(now, name) // The elector assumes that a new voter is down.
+		}
+	}
+}
+
+// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
+// After the last change it proposes an empty entry: see replicate.Node.MembersDurable.
+func (e *election) proposeChange(now time.Time) {
+	at := e.membershipVersion()
+	if e.node.Status().Role != replicate.Leader || at == e.stableAt && len(e.cluster.peers.replacements(now)) == 0 {
+		return
+	}
+	m := e.node.Members()
+	if now.Sub(e.proposed.at) < proposalTimeout && m.Equal(e.proposed.before) {
+		return
+	}
+	if layout := e.cluster.Layout; layout.drains(layout.self) {
+		wanted := layout.wantedIDs(e.group)
+		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // Skip draining brokers, because they would hand leadership back.
+		if len(wanted) > 0 {
+			e.transferLeadership(now, wanted)
+		}
+	}
+	kind, id, any := e.nextChange(now, m)
+	if !any && !e.node.MembersDurable() {
+		e.proposed = proposedChange{now, m}
+		e.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
+		return
+	}
+	if !any {
+		if e.reportRebalanced(now, m); e.hasWantedMembers(m) {
+			e.stableAt = at
+		}
+		return
+	}
+	e.proposed = proposedChange{now, m}
+	err := e.node.ProposeConfChange(&raftpb.ConfChange{Type: kind.Enum(), NodeId: &id})
+	e.cluster.Logger.Info("changing the members of a group", "group", e.group, "change", kind.String(), "id", id,
+		"broker", e.cluster.Layout.Name(id), "err", err)
+}
+
+// nextChange returns the next step toward the group's wanted membership: the brokers that the
+// topology assigns, with replacements for brokers that have lost their data. The steps are:
+//
+//  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
+//  2. An id that is missing is added as a learner.
+//  3. A learner becomes a voter once it has the entry that added it to the group, and lacks at most
+//     maxLearnerLag entries.
+//  4. A member that should no longer have a copy is removed, once its successors can vote and a
+//     majority is reachable without that member. If that member is the leader, it transfers
+//     leadership first.
+func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
+	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
+	wanted := layout.wantedIDs(e.group)
+	for name, replacement := range base.InKeyOrder(replacements) {
+		if wanted[name] != 0 || layout.Members().Version == 0 && layout.HasCopy(name, e.group) {
+			wanted[name] = replacement
+		}
+	}
+	for name, id := range base.InKeyOrder(wanted) {
+		if m.Has(id) {
+			continue
+		}
+		old := e.idOf(name, m)
+		switch {
+		case old == 0:
+			return raftpb.ConfChangeAddLearnerNode, id, true
+		case id == replacements[name] || layout.isLater(id, old):
+			return raftpb.ConfChangeRemoveNode, old, true
+		}
+	}
+	last := e.node.Status().Last.Index
+	e.mirrors = e.node.Mirrors(e.mirrors[:0])
+	for _, l := range e.mirrors {
+		if l.Learner && hasNearlyAll(l, last) && l.Match >= max(e.node.MembersChangedAt(), 1) && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
+			return raftpb.ConfChangeAddNode, l.ID, true
+		}
+	}
+	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
+		return 0, 0, false
+	}
+	for _, id := range slices.Concat(m.Learners, m.Voters) {
+		switch name := layout.Name(id); {
+		case name == "" || wanted[name] == id:
+		case id == layout.id:
+			e.transferLeadership(now, wanted)
+		case !e.canSpare(id, m):
+		default:
+			return raftpb.ConfChangeRemoveNode, id, true
+		}
+	}
+	return 0, 0, false
+}
+
+// awaits reports whether the named broker must become a voter before the group removes a member.
+// The group never waits for a joining broker. It waits for an unreachable broker only if that
+// broker is getting a new copy.
+func (e *election) awaits(name string) bool {
+	layout := e.cluster.Layout
+	if layout.joins(name) {
+		return false
+	}
+	return e.isNew(name) || name == layout.self || e.cluster.Trusted(name)
+}
+
+// isNew reports whether the group is being rebalanced and the named broker is getting a new copy.
+func (e *election) isNew(name string) bool {
+	layout := e.cluster.Layout
+	p, rebalancing := layout.placement(e.group)
+	return rebalancing && !slices.Contains(p.Before, layout.at.Load().number[name])
+}
+
+// awaitedVote reports whether every broker that the group waits for (see awaits) is a voter, under
+// the raft id that the given map has for that broker.
+func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
+	for name, id := range ids {
+		if e.awaits(name) && !slices.Contains(m.Voters, id) {
+			return false
+		}
+	}
+	return true
+}
+
+// canSpare reports whether a majority of the voters is still reachable after removing id.
+func (e *election) canSpare(id uint64, m replicate.Members) bool {
+	if !slices.Contains(m.Voters, id) {
+		return true
+	}
+	there := 1 // This broker counts as reachable.
+	for _, l := range e.node.Mirrors(nil) {
+		if !l.Learner && l.Heard && l.ID != id && e.cluster.Trusted(e.cluster.Layout.Name(l.ID)) {
+			there++
+		}
+	}
+	return there > (len(m.Voters)-1)/2
+}
+
+// hasWantedMembers reports whether the group has exactly the wanted members and no change is pending.
+func (e *election) hasWantedMembers(m replicate.Members) bool {
+	layout := e.cluster.Layout
+	wanted := layout.wantedIDs(e.group)
+	if _, rebalancing := layout.placement(e.group); rebalancing || layout.drains(layout.self) || len(m.Learners)+len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+		return false
+	}
+	for _, id := range wanted {
+		if !slices.Contains(m.Voters, id) {
+			return false
+		}
+	}
+	return true
+}
+
+// newCopiesCaughtUp reports whether the new copies of a group have caught up to the last
+// membership change. After that the group no longer needs the old copies.
+func (e *election) newCopiesCaughtUp(ids map[string]uint64) bool {
+	if _, rebalancing := e.cluster.Layout.placement(e.group); !rebalancing {
+		return true
+	}
+	for _, l := range e.node.Mirrors(nil) {
+		name := e.cluster.Layout.Name(l.ID)
+		if ids[name] == l.ID && e.isNew(name) && (!l.Heard || l.NeedsSnapshot || l.Match < e.node.MembersChangedAt()) {
+			return false
+		}
+	}
+	return true
+}
+
+// reportRebalanced calls OnRebalanced once a group's members match its new placement.
+func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
+	p, rebalancing := e.cluster.Layout.placement(e.group)
+	if !rebalancing || now.Sub(e.reportedAt) < proposalTimeout || len(m.VotersOutgoing) > 0 {
+		return
+	}
+	wanted := e.cluster.Layout.wantedIDs(e.group)
+	if !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
+		return
+	}
+	for _, id := range slices.Concat(m.Voters, m.Learners) {
+		if wanted[e.cluster.Layout.Name(id)] != id {
+			return
+		}
+	}
+	e.reportedAt = now
+	e.cluster.Broker.OnRebalanced(e.group, p.Brokers)
+}
+
+// transferLeadership transfers leadership because this broker is giving up its copy or is draining.
+func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
+	if now.Sub(e.transferredAt) < proposalTimeout {
+		return
+	}
+	e.transferredAt = now
+	brokers := slices.Clone(e.cluster.Layout.BrokersOf(e.group))
+	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.cluster.Layout.self }))
+}
+
+// idOf returns a broker's raft id in m, or 0 if the broker is not a member.
+func (e *election) idOf(name string, m replicate.Members) uint64 {
+	for _, id := range slices.Concat(m.Voters, m.Learners) {
+		if e.cluster.Layout.Name(id) == name && !e.cluster.Layout.wasRemoved(id) {
+			return id
+		}
+	}
+	return 0
+}
+
+// voterNames returns the names of the voters. The preferred leader comes first, and brokers that
+// are giving up their copy come last.
+//
+// A broker that regains a copy replays old log entries, from a time when it was a voter. Until the
+// broker has applied those entries, it stays a learner, and takes the voters from the topology
+// instead of the log. If the broker used the voters from the old entries, it would not find the
+// leader among them. It would then start an election and refuse the rest of the log.
+func (e *election) voterNames(m replicate.Members) []string {
+	layout := e.cluster.Layout
+	if e.node.ReplaysPromised() {
+		others := slices.DeleteFunc(slices.Clone(layout.BrokersOf(e.group)), func(name string) bool { return name == layout.self })
+		if len(others) > 0 {
+			return others
+		}
+	}
+	byName := make(map[string]uint64)
+	var others []string
+	preferred := slices.Clone(layout.BrokersOf(e.group))
+	slices.SortStableFunc(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
+		switch drains := layout.drains(a); {
+		case drains == layout.drains(b):
+			return 0
+		case drains:
+			return 1
+		}
+		return -1
+	})
+	for _, id := range m.Voters {
+		name := layout.Name(id)
+		if name == "" || layout.wasRemoved(id) { // The broker was removed or is not yet in the topology. Count it as an unreachable voter.
+			name = fmt.Sprintf("%x", id)
+		}
+		if byName[name] != 0 {
+			continue
+		}
+		if byName[name] = id; !slices.Contains(preferred, name) {
+			others = append(others, name)
+		}
+	}
+	slices.Sort(others)
+	var names []string
+	for _, name := range slices.Concat(preferred, others) {
+		id := byName[name]
+		if id == 0 {
+			continue
+		}
+		if name == layout.self && id != layout.id {
+			name += lostSuffix
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// voterID returns the raft id of the named voter, or 0.
+func (e *election) voterID(name string) uint64 {
+	for _, id := range e.node.Members().Voters {
+		if e.cluster.Layout.Name(id) == name {
+			return id
+		}
+	}
+	return 0
+}
+
+// reportUnreachable tells raft that messages to a broker may have been lost. It may be called from
+// any goroutine.
+func (e *election) reportUnreachable(name string) {
+	e.loop.Call(func() {
+		m := e.node.Members()
+		for _, id := range slices.Concat(m.Voters, m.Learners) {
+			if e.cluster.Layout.Name(id) == name {
+				e.node.ReportUnreachable(id)
+			}
+		}
+	})
+}

@@ -1,0 +1,229 @@
+package cluster
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+const (
+	// membersFile is the file in the data directory that identifies the cluster to which the data
+	// belongs. It has a line for each broker's name (or "alone"), and the numbers of copies and groups.
+	// The file is ignored once stateFile exists.
+	membersFile = "members"
+	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
+	// the same name that lost its data. If the file exists, this broker uses a new raft id, called
+	// its replacement id.
+	replacementFile = "newcomer"
+)
+
+// OpenLayout reads the layout from the data directory. The argument identity is the directory's id.
+// The argument logged is the highest group id in the directory's log, or -1 if the log has no group.
+//
+// A data directory belongs to one cluster permanently. The requested numbers of copies and groups
+// apply when the cluster is created. Later, only a request for more groups takes effect; other
+// differences are logged and ignored.
+func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
+	// An earlier process may have exited before syncing the directory. The directory's files decide
+	// which raft ids vote, so these files must survive a power failure.
+	if err := base.SyncDirectory(data); err != nil {
+		return nil, err
+	}
+	m, members, err := ReadLayout(data, asked, identity, logged, logger)
+	if err != nil || members == "" {
+		return m, err
+	}
+	return m, writeDurably(filepath.Join(data, membersFile), []byte(members))
+}
+
+// ReadLayout is like OpenLayout but does not modify the directory. It also returns the content to
+// write to membersFile, or "" if no write is needed.
+func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
+	if _, err := os.Stat(filepath.Join(data, recoveryFile)); err == nil {
+		return nil, "", fmt.Errorf("%s: %w", data, errRecovering)
+	}
+	_, err = os.Stat(filepath.Join(data, replacementFile))
+	replacement := err == nil
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, "", err
+	}
+	known, err := readMembers(data)
+	if err != nil {
+		return nil, "", err
+	}
+	path, alone := filepath.Join(data, stateFile), known != nil && isAlone(known)
+	if known == nil {
+		if replacement {
+			logged = max(logged, 0) // The cluster's copies and groups are fixed, although this log is empty.
+		}
+		path = filepath.Join(data, membersFile)
+		content, err := os.ReadFile(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, "", err
+		}
+		made := asked.merge(string(content), logged)
+		known, alone = foundingMembers(made, identity), len(made.Cluster) == 0
+		if members = fileContent(known, alone); members == string(content) {
+			members = ""
+		}
+	}
+	if wasRemoved(known, asked.Self) {
+		return nil, "", fmt.Errorf("%s: %w", path, ErrRemoved)
+	}
+	if err := asked.check(known, alone, logger); err != nil {
+		return nil, "", fmt.Errorf("%s: %w", path, err)
+	}
+	m = NewLayout(asked, known, identity)
+	if replacement {
+		m.id, m.replaced = m.replacementID(), true
+	}
+	return m, members, nil
+}
+
+// merge returns the configuration that the cluster was created with, given the content of
+// membersFile. While the log has no group, the requested copies and groups override the file.
+//
+// Earlier versions wrote only the brokers' names to the file. With such a file, every broker has a
+// copy of each group, and the number of groups comes from the log.
+func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
+	if content == "" {
+		return c
+	}
+	made := LayoutConfig{Self: c.Self, Groups: max(logged, 1)}
+	for line := range strings.Lines(content) {
+		line = strings.TrimSpace(line)
+		key, value, _ := strings.Cut(line, " ")
+		n, _ := strconv.Atoi(value)
+		switch {
+		case n == 0:
+			made.Cluster = append(made.Cluster, line)
+		case key == "copies":
+			made.Copies = n
+		case key == "groups":
+			made.Groups = max(made.Groups, n)
+		}
+	}
+	made.Copies = cmp.Or(made.Copies, len(made.Cluster))
+	if slices.Equal(made.Cluster, []string{"alone"}) {
+		made.Cluster = nil
+	}
+	if logged < 0 {
+		made.Copies, made.Groups = cmp.Or(c.Copies, made.Copies), cmp.Or(c.Groups, made.Groups)
+	}
+	return made
+}
+
+// check returns an error if the requested broker names differ from the stored names. It also logs
+// the flags that are ignored.
+func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger) error {
+	names, wanted := slices.Sorted(slices.Values(activeNames(m))), c.Cluster
+	if alone {
+		names = []string{"alone"}
+	}
+	if len(wanted) == 0 {
+		wanted = []string{"alone"}
+	}
+	if !slices.Equal(names, wanted) {
+		return othersData(names, wanted)
+	}
+	if c.Copies != 0 && c.Copies != int(m.Copies) {
+		warnIgnored(logger, "--copies", c.Copies, m.Copies, "use mirrormq set copies to change the number")
+	}
+	if groups := len(m.Groups) - 1; c.Groups != 0 && c.Groups < groups {
+		warnIgnored(logger, "--groups", c.Groups, groups, "the number of groups can be raised, but not lowered")
+	}
+	return nil
+}
+
+func warnIgnored(logger *slog.Logger, flag string, asked, inForce any, why string) {
+	logger.Warn("ignoring a flag that applies only when a cluster is created", "flag", flag, "given", asked, "in force", inForce, "why", why)
+}
+
+// othersData returns the error for a data directory whose broker names are not the requested ones.
+func othersData(names, wanted []string) error {
+	alone := []string{"alone"}
+	switch {
+	case slices.Equal(names, alone):
+		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
+	case slices.Equal(wanted, alone):
+		return fmt.Errorf("the data belong to a cluster of %s: start the broker with that --cluster, or alone with another data directory", strings.Join(names, ", "))
+	}
+	return fmt.Errorf("the data belong to a cluster of %s, not to one of %s: start the broker with the --cluster that it had; with an empty data directory it can join others by --join, but data stored only here would be lost", strings.Join(names, ", "), strings.Join(wanted, ", "))
+}
+
+// becomeReplacement makes this broker use its replacement id from the next start on. It stores the
+// member list received from the other brokers. Before format level 1, those brokers send only the
+// numbers of copies and groups, and the argument members is nil.
+func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
+	var err error
+	if members != nil {
+		err = writeMembers(data, members)
+	} else if copies > 0 {
+		its := foundingMembers(LayoutConfig{Self: m.self, Cluster: m.Names(), Copies: copies, Groups: groups}, m.identity)
+		err = writeDurably(filepath.Join(data, membersFile), []byte(fileContent(its, false)))
+	}
+	if err != nil {
+		return err
+	}
+	const why = "This broker began without the data of an earlier one of its name.\n"
+	return writeDurably(filepath.Join(data, replacementFile), []byte(why))
+}
+
+// fileContent returns the content of membersFile.
+func fileContent(m *topology.Members, alone bool) string {
+	names := activeNames(m)
+	if alone {
+		names = []string{"alone"}
+	}
+	return strings.Join(names, "\n") + fmt.Sprintf("\ncopies %d\ngroups %d\n", m.Copies, len(m.Groups)-1)
+}
+
+// readJSON decodes a file into v. If the file does not exist, v stays unchanged.
+func readJSON(path string, v any) error {
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, v)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// writeJSON encodes v and writes it with writeDurably.
+func writeJSON(path string, v any) error {
+	content, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return writeDurably(path, content)
+}
+
+// writeDurably writes a small file atomically: a crash leaves all of the new content or none of it.
+func writeDurably(path string, content []byte) error {
+	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	_, err = file.Write(content)
+	err = errors.Join(err, file.Sync(), file.Close())
+	if err != nil {
+		return err
+	}
+	if err := os.Rename(file.Name(), path); err != nil {
+		return err
+	}
+	return base.SyncDirectory(filepath.Dir(path))
+}

@@ -1,0 +1,295 @@
+package cluster
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/snapshot"
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// election drives a group's elector (package elect) alongside the group's raft node. After each
+// round of the group's loop, the election passes raft's state to the elector and carries out the
+// elector's actions. The group's loop owns the election.
+type election struct {
+	cluster *Cluster
+	group   entry.GroupID
+	loop    *raftgroup.Loop
+	node    *replicate.Node
+	elector *elect.Elector
+	replica *snapshot.Replica
+	gateway *gateway.Client
+
+	// The fields actions, mirrors and named are reusable buffers.
+	actions []elect.Action
+	mirrors []replicate.Mirror
+	named   []elect.Mirror
+	// leader and term are the values last reported to the gateway.
+	leader string
+	term   uint64
+
+	// voters is the list of voters last passed to the elector. changes is raft's count of membership
+	// changes at that time. proposed is this broker's latest proposed change.
+	voters   []string
+	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read
+	changes  int
+	proposed proposedChange
+	// The fields told and stableAt each identify a version of raft's members and of the cluster's layout.
+	// The field told holds the version last passed to the elector. stableAt holds the latest version
+	// that needed no membership change.
+	told, stableAt membershipVersion
+	// The flag votes is true once this broker's copy is a voter. Until then the copy may be far behind.
+	votes atomic.Bool
+	// alone is true if the broker was standalone in the last round, so the elector did not run.
+	alone bool
+	// quiescentAt is when the loop last became quiescent (idle). The field behind counts the ticks for
+	// which this copy has lagged behind a quiescent leader.
+	quiescentAt time.Time
+	behind      int
+	// transferredAt is when transferLeadership last tried a transfer. reportedAt is when OnRebalanced
+	// was last called.
+	transferredAt, reportedAt time.Time
+}
+
+// AddGroup registers a group for elections and checkpoint transfers. It must be called before the
+// group's loop runs. RemoveGroup undoes it.
+func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
+	g := k.Group()
+	e := &election{cluster: c, group: g, loop: l, node: k.Node(), replica: c.transfers.Add(l, k), gateway: c.Gateways.Get(g)}
+	e.setVoters(e.voterNames(e.node.Members()))
+	e.votes.Store(slices.Contains(e.node.Members().Voters, c.Layout.id) && !e.node.ReplaysPromised())
+	if err := e.newElector(l.Now()); err != nil {
+		return err
+	}
+	l.SetElections(e)
+	c.Servers.Get(g).JoinCluster(e)
+	c.elections.Put(g, e)
+	return nil
+}
+
+func (e *election) newElector(now time.Time) (err error) {
+	e.elector, err = elect.New(elect.Config{
+		Group: e.group, Self: e.cluster.Layout.self, Voters: e.voters, Jitter: e.cluster.Jitter, BalanceLimiter: e.cluster.balanceLimiter,
+	}, now)
+	return err
+}
+
+func (e *election) setVoters(names []string) {
+	e.voters = names
+	e.known.Store(&names)
+}
+
+// RemoveGroup forgets a group whose local copy is being dropped. The group's loop must have ended.
+func (c *Cluster) RemoveGroup(g entry.GroupID) {
+	c.elections.Delete(g)
+	c.transfers.Remove(g)
+	c.beater.Resign(g)
+}
+
+// AfterRound implements raftgroup.Elections.
+func (e *election) AfterRound(ticked bool) {
+	if e.cluster.Alone() {
+		e.alone = true
+		return
+	}
+	now := e.loop.Now()
+	if e.alone { // Start a new elector. The old one heard nothing while the broker was standalone, and would conclude that the leader is silent.
+		e.alone = false
+		if err := e.newElector(now); err != nil {
+			e.cluster.Broker.Fail(err)
+			return
+		}
+	}
+	if changes := e.node.MemberChanges(); ticked || changes != e.changes {
+		e.changes = changes
+		e.updateVoters(now)
+	}
+	if ticked {
+		e.proposeChange(now)
+	}
+	e.reportState(now)
+	e.elector.Tick(now)
+	e.node.DisableElectionTimeout(e.elector.DisablesElectionTimeout() || e.elector.LeaderQuiescent())
+	e.actions = e.elector.Actions(e.actions[:0])
+	for i := range e.actions {
+		e.perform(now, &e.actions[i])
+	}
+	if len(e.actions) > 0 {
+		e.reportState(now)
+		e.loop.Wake() // The actions have produced raft output for the loop to handle.
+	}
+	if ticked {
+		e.cluster.transfers.Tick(e.replica, now)
+		e.askIfBehind()
+	}
+	if wake := e.elector.NextTick(); !wake.IsZero() {
+		e.loop.WakeBy(now.Add(max(wake.Sub(now), time.Millisecond)))
+	}
+}
+
+// reportState passes raft's state to the elector. It also tells the beater (which sends heartbeats)
+// whether this broker leads, and tells the gateway about a new remote leader.
+func (e *election) reportState(now time.Time) {
+	s := e.node.Status()
+	leader := e.cluster.Layout.Name(s.Leader)
+	local := elect.LocalState{
+		Role: elect.Role(s.Role), Term: s.Term, Leader: leader, Last: s.Last,
+		Fence: e.node.Fenced(), OldestWrite: e.cluster.oldestWrite(),
+		SmallestQuorum: e.cluster.Broker.SmallestQuorum(e.group), Missed: e.cluster.Missed(),
+	}
+	if s.Role == replicate.Leader {
+		e.mirrors = e.node.Mirrors(e.mirrors[:0])
+		e.named = e.named[:0]
+		for _, m := range e.mirrors {
+			if m.Learner {
+				continue
+			}
+			e.named = append(e.named, elect.Mirror{
+				Name: e.cluster.Layout.Name(m.ID), Match: m.Match, Active: m.Heard,
+			})
+		}
+		local.Mirrors = e.named
+	}
+	e.elector.SetState(now, local)
+	if e.elector.Leads() {
+		e.cluster.beater.Lead(now, elect.Beat{Group: e.group, Term: s.Term, Position: s.Last})
+	} else {
+		e.cluster.beater.Resign(e.group)
+	}
+	if leader != e.leader || s.Term != e.term {
+		e.leader, e.term = leader, s.Term
+		if leader != "" && s.Role != replicate.Leader {
+			e.gateway.SetLeader(leader, s.Term)
+		}
+	}
+}
+
+// rejects reports whether a message comes from a leader that this mirror has just agreed to
+// replace. If such messages were accepted, a leader with a hung disk would cancel every election
+// with its heartbeats.
+func (e *election) rejects(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+		return m.GetTerm() < e.elector.RefusesBelow()
+	}
+	return false
+}
+
+// perform carries out one action of the elector.
+func (e *election) perform(now time.Time, a *elect.Action) {
+	var err error
+	switch a.Kind {
+	case elect.Send:
+		err = e.cluster.backbone().Send(backbone.Beats, a.To, elect.AppendMessage(nil, a.Message))
+	case elect.ForgetLeader:
+		err = e.node.ForgetLeader()
+	case elect.Campaign:
+		if a.Term > 1 {
+			err = e.node.RaiseTerm(a.Term - 1)
+		}
+		if err == nil && (a.Term == 0 || e.node.Status().Term < a.Term) {
+			err = e.node.Campaign()
+		}
+	case elect.TransferLeader:
+		err = e.node.TransferLeader(e.voterID(a.To))
+	case elect.Fence:
+		e.node.Fence(a.Term)
+		e.reportState(now)
+	case elect.Promoted:
+		e.cluster.promoted(*a.Promotion)
+		suspected := ""
+		if r := a.Promotion.Reason; r == elect.Silent || r == elect.HandedOver {
+			suspected = a.Promotion.From
+		}
+		e.cluster.Servers.Get(e.group).Suspect(suspected)
+	}
+	if err != nil {
+		e.cluster.Logger.Debug("election", "group", e.group, "action", a.Kind.String(), "to", a.To, "err", err)
+	}
+}
+
+const (
+	// A disk counts as hung when a write takes slowWriteFactor times as long as the slowest recent
+	// write, or longer than maxSlowWrite.
+	slowWriteFactor = 4
+	maxSlowWrite    = time.Second
+)
+
+// oldestWrite returns the time at which the log began to wait for the current write, or zero if no
+// write is in progress. Electors consider the disk hung once elect.DefaultHang has passed since that
+// time. If the disk has been slow recently, oldestWrite returns a later time, so that a write may
+// take longer. The reason is that electing a new leader would not make an overloaded disk faster.
+func (c *Cluster) oldestWrite() time.Time {
+	since, slowest, ok := c.Log.Pending()
+	if !ok {
+		return time.Time{}
+	}
+	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
+}
+
+// KeepsCopy reports whether this broker will keep its copy of a group. Any goroutine may call
+// KeepsCopy.
+func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
+	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
+		return true
+	}
+	_, stays := c.Layout.wantedIDs(g)[c.Layout.self]
+	return stays
+}
+
+// IsVoter reports whether this broker's copy of a group is a voter. A new copy is not a voter until
+// it has caught up. Any goroutine may call IsVoter.
+func (c *Cluster) IsVoter(g entry.GroupID) bool {
+	e := c.elections.Get(g)
+	return g >= entry.Volatile || e != nil && e.votes.Load()
+}
+
+// Votes reports whether the named broker is a voter in a group that this broker leads. Called on the
+// group's loop.
+func (c *Cluster) Votes(g entry.GroupID, name string) bool {
+	return slices.Contains(c.elections.Get(g).voters, name)
+}
+
+// Leads reports whether this broker leads a group. Called on the group's loop.
+func (c *Cluster) Leads(g entry.GroupID) bool { return c.elections.Get(g).elector.Leads() }
+
+// LeaderPosition returns the last known end of the leader's log. Called on the group's loop.
+func (c *Cluster) LeaderPosition(g entry.GroupID) entry.Position {
+	return c.elections.Get(g).elector.Status().Position
+}
+
+// TransferLeader transfers leadership of a group at an operator's request. Called on the group's
+// loop.
+func (c *Cluster) TransferLeader(g entry.GroupID, to string) error {
+	e := c.elections.Get(g)
+	return e.elector.TransferTo(e.loop.Now(), to)
+}
+
+// TellCommits sends the commit index to a broker's copy immediately. Called on the group's loop.
+func (e *election) TellCommits(to string) {
+	layout := e.cluster.Layout
+	if to == layout.self {
+		return
+	}
+	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
+}
+
+// NeverReached, Heard, Transfer and HasMember implement gateway.Peers.
+func (e *election) NeverReached() []string      { return e.cluster.peers.unmet() }
+func (e *election) Heard(name string) time.Time { return e.cluster.heard(name) }
+func (e *election) Transfer(to string) error    { return e.cluster.TransferLeader(e.group, to) }
+
+func (e *election) HasMember(id uint64) bool {
+	return e.node.Members().Has(id) || !e.node.MembersDurable()
+}
+
+// ReceivesCheckpoint reports whether a group's leader is sending a checkpoint to this broker.
+func (c *Cluster) ReceivesCheckpoint(g entry.GroupID) bool { return c.transfers.Receiving(g) }

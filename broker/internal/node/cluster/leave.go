@@ -1,0 +1,121 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// ErrNoMember is returned for a broker that is not in the cluster.
+var ErrNoMember = errors.New("the cluster has no broker of that name")
+
+// ErrRemoved stops a broker that was removed from its cluster. It is also returned when opening
+// that broker's data directory.
+var ErrRemoved = errors.New("this broker was removed from its cluster: to join again, it needs an empty data directory")
+
+// IsMember reports whether this broker is a member of the cluster.
+func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.Names(), c.Layout.self) }
+
+// HasRemovedMember reports whether the topology's raft group still contains a removed broker. As
+// long as that is true, no other broker is removed, because every vote may be needed.
+func HasRemovedMember(m *topology.Members, raft replicate.Members) bool {
+	return slices.ContainsFunc(slices.Concat(raft.Voters, raft.Learners), func(id uint64) bool {
+		b := m.OwnerOf(id)
+		return b != nil && b.State == topology.Removed
+	})
+}
+
+// wasRemoved reports whether the most recent broker with this name was removed.
+func wasRemoved(m *topology.Members, name string) bool {
+	last := -1
+	for i := range m.Brokers {
+		if m.Brokers[i].Name == name {
+			last = i
+		}
+	}
+	return last >= 0 && m.Brokers[last].State == topology.Removed
+}
+
+// Drain returns the member list with the named broker marked as draining, or nil if nothing changes.
+// If leaves is set, the broker is removed once it is drained.
+func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
+	return withMember(m, name, func(b *topology.Member) error {
+		others := 0
+		for i := range m.Brokers {
+			if m.Brokers[i].State == topology.Active && m.Brokers[i].Name != name {
+				others++
+			}
+		}
+		if others == 0 {
+			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
+		}
+		if b.State == topology.Joining && !leaves {
+			return fmt.Errorf("%s has not joined yet: there is nothing to drain", name)
+		}
+		b.State, b.Leaves = topology.Draining, b.Leaves || leaves
+		return nil
+	})
+}
+
+// Undrain returns the member list with the named broker active again, or nil if that broker is not
+// draining.
+func Undrain(m *topology.Members, name string) (*topology.Members, error) {
+	return withMember(m, name, func(b *topology.Member) error {
+		if b.State == topology.Draining {
+			b.State, b.Leaves = topology.Active, false
+		}
+		return nil
+	})
+}
+
+func withMember(m *topology.Members, name string, change func(*topology.Member) error) (*topology.Members, error) {
+	next := m.NextVersion()
+	i := slices.IndexFunc(next.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed })
+	if i < 0 {
+		return nil, ErrNoMember
+	}
+	b := &next.Brokers[i]
+	state, leaves := b.State, b.Leaves
+	if err := change(b); err != nil {
+		return nil, err
+	}
+	if b.State == state && b.Leaves == leaves {
+		return nil, nil
+	}
+	return next, nil
+}
+
+// Resize returns the member list with new numbers of copies and queue groups, or nil if nothing
+// changes. An argument of 0 keeps the current number. The callback reports whether a broker is
+// reachable; see WithGroups.
+func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
+	active, have := len(sharesOf(m)), len(m.Groups)-1
+	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {
+		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", copies, active)
+	}
+	if err := checkGroups(have, groups); err != nil {
+		return nil, err
+	}
+	next := *m
+	if copies != 0 {
+		next.Copies = uint64(copies)
+	}
+	if with := WithGroups(&next, groups, up); with != nil {
+		return with, nil
+	}
+	if next.Copies == m.Copies {
+		return nil, nil
+	}
+	return next.NextVersion(), nil
+}
+
+// checkGroups validates a change in the number of queue groups. A new number of 0 means no change.
+func checkGroups(have, groups int) error {
+	if groups != 0 && (groups < have || groups > MaxGroups) {
+		return fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
+	}
+	return nil
+}

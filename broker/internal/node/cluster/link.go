@@ -1,0 +1,96 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+)
+
+const (
+	// gatewayWindow is the flow control window, in bytes, of the gateway link between two brokers.
+	// Submissions and bodies may fill bulkShare bytes of the window. The rest is reserved for
+	// messages that must not wait behind them, mainly answers.
+	gatewayWindow = 16 << 20
+	bulkShare     = gatewayWindow / 2
+	// maxQueuedBytes bounds the queue of a full link. The queue holds answers, deliveries and calls,
+	// which are small and already limited at their source.
+	maxQueuedBytes = 32 << 20
+)
+
+// link is the sending end of the link that carries gateway and leader messages to another broker.
+// Messages are queued while the link is full.
+type link struct {
+	mu          sync.Mutex
+	queue       [][]byte
+	queuedBytes int
+	// announcing is held while this broker's status is sent: see announceStatus.
+	announcing sync.Mutex
+}
+
+var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// SendTo sends a gateway's or leader's message, in order. It returns false if the message was dropped
+// because the link is broken or its queue is full. In that case the stream of messages has a gap.
+func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
+	buffer := encodeBuffers.Get().(*[]byte)
+	*buffer = m.Append(append((*buffer)[:0], direction))
+	sent := c.links.Get(to).send(c.backbone(), to, *buffer)
+	if cap(*buffer) <= raftgroup.MaxPooledOps {
+		encodeBuffers.Put(buffer)
+	}
+	return sent
+}
+
+func (l *link) send(b Backbone, to string, payload []byte) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue) == 0 {
+		err := b.SendLink(backbone.Gateway, []string{to}, payload)
+		if !errors.Is(err, backbone.ErrFull) {
+			return err == nil
+		}
+	}
+	if l.queuedBytes > 0 && l.queuedBytes+len(payload) > maxQueuedBytes {
+		return false
+	}
+	l.queue = append(l.queue, bytes.Clone(payload))
+	l.queuedBytes += len(payload)
+	return true
+}
+
+// drain sends queued messages while the link has room, and reports whether the queue is empty. If
+// it is not, the backbone will call LinkWritable again.
+func (l *link) drain(b Backbone, to string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for len(l.queue) > 0 {
+		if b.SendLink(backbone.Gateway, []string{to}, l.queue[0]) != nil {
+			return false
+		}
+		l.queuedBytes -= len(l.queue[0])
+		l.queue[0] = nil
+		l.queue = l.queue[1:]
+	}
+	l.queue = nil
+	return true
+}
+
+// clear drops the queue of a broken link. The gateways on both sides will resume their sessions.
+func (l *link) clear() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.queue, l.queuedBytes = nil, 0
+}
+
+// Room reports whether the given number of bytes of submissions or bodies may be sent to a broker
+// now. If Room returns false, the backbone calls LinkWritable later.
+func (c *Cluster) Room(to string, size int) bool {
+	l := c.links.Get(to)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.queue) == 0 && c.backbone().Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)
+}

@@ -1,0 +1,213 @@
+package cluster
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// A broker "misses" another broker if it can't reach that broker. It reports each missed broker to
+// the remaining brokers. So if the link between a leader and a broker B is cut, the leader learns
+// that B is alive. It then transfers leadership to a broker that reaches both the leader and B.
+//
+// "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
+// A sends this report to every broker that A reaches. A receiver that also reaches B tells A that B
+// is alive and misses A, and tells B the same about A. Both are told, because a link that works in
+// only one direction is as useless as a cut link.
+
+const (
+	// missAfter is how long a broker must be silent to be missed. The time is short enough that
+	// leadership is transferred before the broker counts as down (backbone.Config.Silence). Once a
+	// broker is down, its clients' unacked deliveries are requeued.
+	missAfter = 500 * time.Millisecond
+	// meetTime is how long a newly started broker may take to connect to all other brokers. Connections
+	// are retried about once a second. During meetTime, a missing connection does not indicate a cut link.
+	meetTime = 2 * time.Second
+	// missedLifetime is how long a report stays valid. Brokers repeat reports with each heartbeat.
+	missedLifetime = 10 * elect.BeatInterval
+	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
+	// the silence of other brokers proves nothing.
+	pauseThreshold = 5 * elect.BeatInterval
+	// busyFor is how long the machine counts as busy after a pause. During that time, this broker
+	// misses only brokers that are down, not brokers that are merely silent. Short silences are normal
+	// on a busy machine, and changing leaders would only add delay.
+	busyFor = 10 * time.Second
+)
+
+// cutLink says that one broker misses another.
+type cutLink struct{ by, name string }
+
+// missed holds the brokers' reports of cut links.
+type missed struct {
+	// ticked is the time of the last Tick. awake is the time when this process began to run without a
+	// pause.
+	ticked, awake time.Time
+	busyUntil     time.Time // see busyFor
+
+	mu struct {
+		sync.Mutex
+		links map[cutLink]heardOf
+		// counts maps each broker to the number of brokers that miss it; nil if none is missed. The map
+		// is replaced, never modified.
+		counts map[string]int
+	}
+}
+
+// heardOf records when a cut link was last reported, and whether the report was direct or relayed.
+type heardOf struct {
+	at       time.Time
+	directly bool
+}
+
+// tellMissed records which brokers this broker misses, and reports them to the other brokers.
+func (c *Cluster) tellMissed(now time.Time) {
+	m := &c.missed
+	if m.ticked.IsZero() {
+		m.awake = now.Add(meetTime - missAfter)
+	} else if now.Sub(m.ticked) > pauseThreshold {
+		m.awake, m.busyUntil = now, now.Add(busyFor)
+	}
+	m.ticked = now
+	m.mu.Lock()
+	for _, name := range c.Layout.Names() {
+		if name != c.Layout.self && c.misses(now, name) {
+			m.mu.links[cutLink{c.Layout.self, name}] = heardOf{now, true}
+		} else {
+			delete(m.mu.links, cutLink{c.Layout.self, name})
+		}
+	}
+	c.countMissed(now)
+	datagrams := make(map[string][]byte)
+	if len(m.mu.links) > 0 {
+		for _, to := range c.others() {
+			datagrams[to] = c.missedFor(now, to)
+		}
+	}
+	m.mu.Unlock()
+	for _, to := range c.others() {
+		if len(datagrams[to]) > 0 {
+			_ = c.backbone().Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
+		}
+	}
+}
+
+// misses reports whether this broker can't reach another.
+func (c *Cluster) misses(now time.Time, name string) bool {
+	switch c.peers.get(name).state {
+	case peerWiped:
+		return false // The broker is reachable, just not trusted.
+	case peerAway:
+		return now.Sub(c.missed.awake) > missAfter
+	}
+	if now.Before(c.missed.busyUntil) {
+		return false
+	}
+	heard := c.backbone().Heard(name)
+	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter
+}
+
+// isEstablished reports whether a broker has been up long enough for all others to connect to it.
+func (c *Cluster) isEstablished(now time.Time, name string) bool {
+	if name == c.Layout.self {
+		return now.Sub(c.missed.awake) > missAfter
+	}
+	peer := c.peers.get(name) // Check peer.state too, because just after a pause of this process, c.misses is false even for a broker that is away.
+	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
+}
+
+// missedFor returns the datagram of reports for one recipient. It contains:
+//   - the brokers that this broker misses
+//   - the reports of every broker that misses the recipient
+//   - the brokers that the recipient misses although they are alive
+//
+// REQUIRES: missed.mu held.
+func (c *Cluster) missedFor(now time.Time, to string) (datagram []byte) {
+	tell := func(link cutLink) {
+		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: c.Layout.VolatileGroup(link.name), Name: link.by})
+	}
+	links := c.missed.mu.links
+	for link, heard := range links {
+		_, missesIt := links[cutLink{link.by, to}]
+		switch {
+		case link.by == c.Layout.self, heard.directly && missesIt:
+			tell(link)
+		case link.by == to && heard.directly && link.name != c.Layout.self && c.isEstablished(now, link.name):
+			tell(cutLink{link.name, to})
+		}
+	}
+	return datagram
+}
+
+// receiveMissed handles another broker's report of a cut link.
+func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
+	names := c.Layout.Names()
+	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == c.Layout.self {
+		return
+	}
+	missed := c.Layout.BrokersOf(m.Group)
+	if len(missed) == 0 || !slices.Contains(names, missed[0]) {
+		return
+	}
+	c.missed.mu.Lock()
+	defer c.missed.mu.Unlock()
+	link := cutLink{m.Name, missed[0]}
+	if m.Name == from || !c.missed.mu.links[link].directly {
+		c.missed.mu.links[link] = heardOf{now, m.Name == from}
+	}
+}
+
+// countMissed drops expired reports and counts the rest. If A misses B and B is alive, A counts as
+// missed too, even before B reports that it misses A.
+// REQUIRES: missed.mu held.
+func (c *Cluster) countMissed(now time.Time) {
+	m := &c.missed
+	counts := make(map[string]int)
+	for link, heard := range m.mu.links {
+		if now.Sub(heard.at) > missedLifetime || !heard.directly && c.missedByAll(link.by) {
+			delete(m.mu.links, link)
+			continue
+		}
+		counts[link.name]++
+		_, mutual := m.mu.links[cutLink{link.name, link.by}]
+		if !mutual && c.isEstablished(now, link.name) {
+			counts[link.by]++
+		}
+	}
+	m.mu.counts = nil
+	if len(counts) > 0 {
+		m.mu.counts = counts
+	}
+}
+
+// missedByAll reports whether every living broker misses the named broker. If so, reports relayed
+// on that broker's behalf are stale: they were sent before all brokers had noticed its death.
+// REQUIRES: missed.mu held.
+func (c *Cluster) missedByAll(name string) bool {
+	for _, by := range append(c.others(), c.Layout.self) {
+		if _, misses := c.missed.mu.links[cutLink{by, name}]; by != name && !misses {
+			return false
+		}
+	}
+	return true
+}
+
+// Missed maps each broker to the number of living brokers that miss it. It returns nil if no broker
+// is missed.
+func (c *Cluster) Missed() map[string]int {
+	c.missed.mu.Lock()
+	defer c.missed.mu.Unlock()
+	return c.missed.mu.counts
+}
+
+// Lives reports whether the named broker is alive: either this broker reaches it, or other brokers
+// relay its reports.
+func (c *Cluster) Lives(name string) bool {
+	c.missed.mu.Lock()
+	defer c.missed.mu.Unlock()
+	_, tells := c.missed.mu.links[cutLink{name, c.Layout.self}]
+	return tells || c.Trusted(name)
+}

@@ -1,0 +1,295 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// WithGroups adds queue groups to the member list until it has the given number. It returns the new
+// list, or nil if there are enough groups already. A new group goes to the brokers with the fewest
+// copies. Among those brokers, the one that leads the fewest groups becomes the preferred leader. The
+// group's log begins with the current raft ids of the group's brokers. The callback reports whether a
+// broker is reachable. Unreachable brokers get a copy only as a last resort.
+func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
+	if groups < len(m.Groups) {
+		return nil
+	}
+	next := m.NextVersion()
+	for len(next.Groups) <= groups {
+		next.Groups = append(next.Groups, newGroup(next, up))
+	}
+	return next
+}
+
+func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Placement) {
+	all := sharesOf(m)
+	away := func(s *share) int {
+		if up(s.number) {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(all, func(a, b *share) int { return cmp.Or(cmp.Compare(away(a), away(b)), cmp.Compare(a.copies, b.copies)) })
+	chosen := all[:min(int(m.Copies), len(all))]
+	slices.SortStableFunc(chosen, func(a, b *share) int { return cmp.Compare(a.leads, b.leads) })
+	for _, s := range chosen {
+		p.Brokers = append(p.Brokers, s.number)
+		p.Founders = append(p.Founders, m.Member(s.number).RaftID())
+	}
+	return p
+}
+
+// share counts the queue groups that a broker holds and leads.
+type share struct {
+	number        uint64
+	copies, leads int
+}
+
+// sharesOf returns the shares of the active brokers, ordered by broker number.
+func sharesOf(m *topology.Members) (all []*share) {
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		if b.State != topology.Active {
+			continue
+		}
+		s := &share{number: b.Number}
+		for _, p := range m.Groups[1:] {
+			if slices.Contains(p.Brokers, b.Number) {
+				s.copies++
+			}
+			if p.Brokers[0] == b.Number {
+				s.leads++
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Rebalance returns the member list after the next step toward an even spread of queue groups over
+// the active brokers. It returns nil if the spread is even or a group is still being rebalanced. The
+// callback up() reports whether a broker is reachable; an unreachable broker gets no new copy. The
+// callback lost() reports whether a broker is lost.
+//
+// A group is rebalanced for these reasons, in order of priority:
+//   - One of the group's brokers is draining. However, that broker keeps its copy if the broker will
+//     stay in the cluster and no other broker can take the copy.
+//   - The group has too few or too many copies.
+//   - One broker has at least two more copies than another broker, or is the preferred leader of at
+//     least two more groups.
+//
+// Only one group changes at a time. A step is reversed if it is no longer wanted: see shouldReverse.
+func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
+	rebalancing := false
+	for g, p := range m.Groups {
+		if len(p.Before) == 0 {
+			continue
+		}
+		rebalancing = true
+		if shouldReverse(m, p, lost) {
+			next := m.NextVersion()
+			next.Groups[g].Brokers = p.Before
+			return next
+		}
+	}
+	if rebalancing {
+		return nil
+	}
+	if next := removeDrained(m, up); next != nil {
+		return next
+	}
+	active := sharesOf(m)
+	for g := 1; g < len(m.Groups); g++ {
+		if brokers := wantedCopies(m, active, m.Groups[g].Brokers, up); brokers != nil {
+			return withPlacement(m, g, brokers)
+		}
+	}
+	if len(active) == 0 {
+		return nil
+	}
+	byCopies := func(a, b *share) int { return cmp.Compare(a.copies, b.copies) }
+	most, least := slices.MaxFunc(active, byCopies), leastOf(active, up, byCopies)
+	if least != nil && most.copies > least.copies+1 {
+		if g := groupToRebalance(m, most, least); g > 0 {
+			brokers := slices.Clone(m.Groups[g].Brokers)
+			brokers[slices.Index(brokers, most.number)] = least.number
+			return withPlacement(m, g, brokers)
+		}
+	}
+	return withLeadersSpread(m, active)
+}
+
+// shouldReverse reports whether a rebalancing step should be reversed. That is the case if a
+// destination broker is lost or draining, or if an operator has lowered the number of copies. An
+// operator can thus cancel a step that is stuck.
+func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
+	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
+		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
+	})
+}
+
+// PredictBalanced returns the member list as it will be after rebalancing. It treats joining brokers
+// as active. It also returns the number of steps that remain, including any step in progress.
+func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
+	next := m.NextVersion()
+	for i := range next.Brokers {
+		if b := &next.Brokers[i]; b.State == topology.Joining {
+			b.State = topology.Active
+		}
+	}
+	for ; next != nil; next = Rebalance(then, up, func(uint64) bool { return false }) {
+		then = next
+		for g := range then.Groups {
+			if len(then.Groups[g].Before) > 0 {
+				then.Groups[g].Before = nil
+				steps++
+			}
+		}
+	}
+	return then, steps
+}
+
+// wantedCopies returns the next placement of a group that is on the given brokers, or nil if the
+// current placement stays.
+func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
+	isActive := func(number uint64) bool {
+		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
+	}
+	var free []*share
+	for _, s := range active {
+		if !slices.Contains(brokers, s.number) {
+			free = append(free, s)
+		}
+	}
+	next := leastOf(free, up, func(a, b *share) int { return cmp.Compare(a.copies, b.copies) })
+	leaving := slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves && !up(number) })
+	if leaving < 0 {
+		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return m.Member(number).Leaves })
+	}
+	if leaving < 0 {
+		leaving = slices.IndexFunc(brokers, func(number uint64) bool { return !isActive(number) })
+	}
+	away := slices.IndexFunc(brokers, func(number uint64) bool { return !up(number) })
+	wanted := slices.Clone(brokers)
+	switch {
+	case len(brokers) > int(m.Copies) && away >= 0:
+		wanted = slices.Delete(wanted, away, away+1)
+	case leaving >= 0 && len(brokers) > int(m.Copies):
+		wanted = slices.Delete(wanted, leaving, leaving+1)
+	case leaving >= 0 && next != nil:
+		wanted[leaving] = next.number
+	case leaving >= 0 && len(free) == 0 && len(brokers) > 1 && m.Member(brokers[leaving]).Leaves:
+		wanted = slices.Delete(wanted, leaving, leaving+1)
+	case next != nil && len(brokers) < int(m.Copies):
+		wanted = append(wanted, next.number)
+	case leaving < 0 && len(brokers) > int(m.Copies):
+		most := 0 // The broker with the most copies gives up its copy of this group.
+		copies := func(number uint64) int {
+			return active[slices.IndexFunc(active, func(s *share) bool { return s.number == number })].copies
+		}
+		for i, number := range brokers {
+			if copies(number) >= copies(brokers[most]) {
+				most = i
+			}
+		}
+		wanted = slices.Delete(wanted, most, most+1)
+	default:
+		return nil
+	}
+	if !isMajority(wanted, up) {
+		return nil // Without a reachable majority, the new placement could not confirm anything.
+	}
+	return wanted
+}
+
+// isMajority reports whether a majority of the given brokers is reachable.
+func isMajority(brokers []uint64, up func(uint64) bool) bool {
+	there := 0
+	for _, number := range brokers {
+		if up(number) {
+			there++
+		}
+	}
+	return 2*there > len(brokers)
+}
+
+// removeDrained marks one leaving broker as removed, once that broker holds no queue group. It
+// returns the new member list, or nil if no broker can be removed.
+func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
+	for i := range m.Brokers {
+		b := &m.Brokers[i]
+		hasCopy := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
+		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasCopy) {
+			continue
+		}
+		next := m.NextVersion()
+		next.Brokers[i].State = topology.Removed
+		all := &next.Groups[0]
+		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
+		// A joining broker has no vote yet.
+		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == topology.Joining })
+		if isMajority(voters, up) {
+			return next
+		}
+	}
+	return nil
+}
+
+// leastOf returns the smallest share among the reachable brokers, or nil if there are none.
+func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *share {
+	reachable := slices.DeleteFunc(slices.Clone(of), func(s *share) bool { return !up(s.number) })
+	if len(reachable) == 0 {
+		return nil
+	}
+	return slices.MinFunc(reachable, compare)
+}
+
+// groupToRebalance returns a group that has a copy on the source broker and none on the destination
+// broker, or 0 if there is no such group. It favors groups whose preferred leader is not the source.
+func groupToRebalance(m *topology.Members, from, to *share) (found int) {
+	for g := 1; g < len(m.Groups); g++ {
+		brokers := m.Groups[g].Brokers
+		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
+			continue
+		}
+		if found == 0 || brokers[0] != from.number {
+			found = g
+		}
+		if brokers[0] != from.number {
+			break
+		}
+	}
+	return found
+}
+
+func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
+	next := m.NextVersion()
+	p := &next.Groups[g]
+	p.Before, p.Brokers = p.Brokers, to
+	return next
+}
+
+// withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
+// returns the new member list, or nil if no such change helps. No copy is moved.
+func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
+	for g := 1; g < len(m.Groups); g++ {
+		brokers := m.Groups[g].Brokers
+		leads := func(number uint64) int {
+			if i := slices.IndexFunc(active, func(s *share) bool { return s.number == number }); i >= 0 {
+				return active[i].leads
+			}
+			return len(m.Groups)
+		}
+		least := slices.MinFunc(brokers, func(a, b uint64) int { return cmp.Compare(leads(a), leads(b)) })
+		if m.Groups[g].Fixed || leads(brokers[0]) <= leads(least)+1 {
+			continue
+		}
+		next := m.NextVersion()
+		order := slices.DeleteFunc(slices.Clone(brokers), func(number uint64) bool { return number == least })
+		next.Groups[g].Brokers = slices.Insert(order, 0, least)
+		return next
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ErrLost stops a broker if its cluster lost the majority and was then recovered from the data of
+// another broker.
+var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and was recovered from another broker: the recovery did not use or change this broker's data")
+
+var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
+
+// ReadSurvivor reads the layout of a stopped cluster member. If the given broker name is "",
+// ReadSurvivor tries to infer it from the data directory. For the parameters identity and logged, see
+// OpenLayout.
+func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
+	members, err := readMembers(data)
+	if err != nil {
+		return nil, err
+	}
+	if members != nil && isAlone(members) {
+		return nil, errAlone
+	}
+	if members == nil {
+		content, err := os.ReadFile(filepath.Join(data, membersFile))
+		if err != nil {
+			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
+		}
+		made := LayoutConfig{Self: name}.merge(string(content), max(logged, 0))
+		if len(made.Cluster) == 0 {
+			return nil, errAlone
+		}
+		members = foundingMembers(made, identity)
+	}
+	names := activeNames(members)
+	if name == "" {
+		others, err := readIncarnations(filepath.Join(data, peersFile))
+		if err != nil {
+			return nil, err
+		}
+		layout := NewLayout(LayoutConfig{}, members, identity)
+		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
+			joined := layout.joinedIncarnation(n) // Brokers that joined later are not in peersFile.
+			return others[n] != 0 || joined != 0 && joined != identity&identityMask
+		})
+		if len(own) != 1 {
+			return nil, fmt.Errorf("the data don't identify their broker: name one of %s", strings.Join(names, ", "))
+		}
+		name = own[0]
+	}
+	if !slices.Contains(names, name) {
+		return nil, fmt.Errorf("the cluster has no broker %q: there are %s", name, strings.Join(names, ", "))
+	}
+	m := NewLayout(LayoutConfig{Self: name}, members, identity)
+	if _, err := os.Stat(filepath.Join(data, replacementFile)); err == nil {
+		m.id, m.replaced = m.replacementID(), true
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Survivor returns the member list of a new cluster that is founded on this broker's data. All other
+// brokers are marked as lost. address is this broker's backbone address; "" keeps the previous one.
+func (m *Layout) Survivor(address string) (*topology.Members, error) {
+	known := m.Members()
+	next := known.NextVersion()
+	next.Cluster, next.Founders = base.RandomID(), []string{m.self}
+	own := uint64(0)
+	for i := range next.Brokers {
+		b := &next.Brokers[i]
+		switch {
+		case b.State == topology.Removed:
+		case b.Name != m.self:
+			b.State, b.Leaves, b.Lost = topology.Removed, false, true
+		default:
+			own, b.State, b.Leaves = b.Number, topology.Active, false
+			if address != "" {
+				b.Backbone = address
+			}
+			if b.Backbone == "" {
+				return nil, errors.New("the data contain no address at which other brokers can reach this broker: give one with --backbone HOST:PORT")
+			}
+			if !slices.Contains(b.RaftIDs, m.id) {
+				b.RaftIDs = append(slices.Clone(b.RaftIDs), m.id)
+			}
+		}
+	}
+	for g := range next.Groups {
+		next.Groups[g] = topology.Placement{Brokers: []uint64{own}, Founders: []uint64{m.id}}
+	}
+	return next, nil
+}
+
+// recoveryFile exists in the data directory while a recovery is rewriting the data.
+const recoveryFile = "recovering"
+
+var errRecovering = errors.New("mirrormq recover was interrupted: run it again before you start this broker")
+
+// KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
+// can't start until EndRecovery is called.
+func KeepSurvivor(data string, m *topology.Members) error {
+	const why = "The data are being changed by mirrormq recover.\n"
+	if err := writeDurably(filepath.Join(data, recoveryFile), []byte(why)); err != nil {
+		return err
+	}
+	return writeMembers(data, m)
+}
+
+// EndRecovery allows the surviving broker to start. Call it once the log matches the new member list.
+func EndRecovery(data string) error {
+	if err := os.Remove(filepath.Join(data, recoveryFile)); err != nil {
+		return err
+	}
+	return base.SyncDirectory(data)
+}

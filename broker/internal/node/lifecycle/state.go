@@ -1,0 +1,164 @@
+// Package lifecycle tracks whether a broker is ready, cut off from its cluster, failed or stopping.
+// It also owns the broker's background goroutines.
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// State is the state of one broker. It is safe for concurrent use.
+type State struct {
+	context    context.Context
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup
+	spawnMu    sync.RWMutex // prevents Spawn from adding a goroutine after Cancel
+
+	ready          atomic.Bool
+	notReadyReason atomic.Pointer[string]
+	cluster        atomic.Pointer[cluster.Cluster]
+
+	// healthy ends when the broker fails. Its cause is the first fatal error.
+	healthy  context.Context
+	fail     context.CancelCauseFunc
+	failOnce sync.Once
+	failed   chan error
+}
+
+// New returns the state of a starting broker. The state's context keeps the values of ctx, but is not
+// cancelled when ctx is.
+func New(ctx context.Context) *State {
+	s := &State{failed: make(chan error, 1)}
+	s.context, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	s.healthy, s.fail = context.WithCancelCause(context.Background())
+	s.SetNotReady("the log is being applied")
+	return s
+}
+
+// Context returns a context that ends when the broker stops.
+func (s *State) Context() context.Context { return s.context }
+
+// Spawn runs f in a goroutine that Wait joins. After Cancel it returns false without running f, so
+// it is safe to call at any time.
+func (s *State) Spawn(f func()) bool {
+	s.spawnMu.RLock()
+	defer s.spawnMu.RUnlock()
+	if s.context.Err() != nil {
+		return false
+	}
+	s.goroutines.Go(f)
+	return true
+}
+
+// Run calls Spawn for a function f that returns when its context ends.
+func (s *State) Run(f func(context.Context)) { s.Spawn(func() { f(s.context) }) }
+
+// Cancel ends the broker's context.
+func (s *State) Cancel() {
+	s.spawnMu.Lock()
+	defer s.spawnMu.Unlock()
+	s.cancel()
+}
+
+// Wait joins the spawned goroutines. REQUIRES: Cancel was called.
+func (s *State) Wait() { s.goroutines.Wait() }
+
+// Ready reports whether the broker serves clients.
+func (s *State) Ready() bool { return s.ready.Load() && s.healthy.Err() == nil }
+
+// SetReady records that the broker serves clients. A failed broker never becomes ready.
+func (s *State) SetReady() { s.ready.Store(true) }
+
+// SetNotReady records the reason why clients have to wait.
+func (s *State) SetNotReady(reason string) {
+	s.notReadyReason.Store(&reason)
+	s.ready.Store(false)
+}
+
+// Readiness returns the reason why clients have to wait, or nil if they are served.
+func (s *State) Readiness() error {
+	if err := s.CutOff(); err != nil || s.Ready() {
+		return err
+	}
+	return errors.New(*s.notReadyReason.Load())
+}
+
+// Fail records a fatal error. Only the first call has an effect.
+func (s *State) Fail(err error) {
+	s.failOnce.Do(func() {
+		s.SetNotReady("the broker has failed")
+		s.fail(err)
+		s.failed <- err
+	})
+}
+
+// Failure returns the broker's fatal error, or nil if it has not failed.
+func (s *State) Failure() error { return context.Cause(s.healthy) }
+
+// Failed returns a channel that receives the fatal error once. It is meant for the broker's owner.
+func (s *State) Failed() <-chan error { return s.failed }
+
+// OnFailure calls f when the broker fails, and passes the fatal error. The returned function cancels
+// that call if it has not started yet.
+func (s *State) OnFailure(f func(error)) (stop func() bool) {
+	return context.AfterFunc(s.healthy, func() { f(s.Failure()) })
+}
+
+// SetCluster records that the broker's cluster has started.
+func (s *State) SetCluster(c *cluster.Cluster) { s.cluster.Store(c) }
+
+// Cluster returns the broker's cluster, or nil before it has started.
+func (s *State) Cluster() *cluster.Cluster { return s.cluster.Load() }
+
+// cutOffTimeout is how long a client's AMQP method waits if this broker can't reach a majority. The
+// method does not fail at once, because the other brokers may be back in a moment.
+const cutOffTimeout = 3 * time.Second
+
+var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
+
+// CutOff returns an error if this broker has no majority, and so can't change anything. The error
+// lists the unreachable brokers. With a majority, CutOff returns nil.
+func (s *State) CutOff() error {
+	c := s.Cluster()
+	if c == nil || !c.LacksMajority(entry.Topology) {
+		return nil
+	}
+	var away []string
+	for _, p := range c.Peers() {
+		if !p.Up {
+			away = append(away, p.Name)
+		}
+	}
+	return fmt.Errorf("%s has no majority of the brokers: it can't reach %s", c.Layout.Self(), strings.Join(away, ", "))
+}
+
+// CallContext returns a context that limits how long a client's method may wait for other brokers.
+// The context's cause says why it ended.
+func (s *State) CallContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithTimeoutCause(ctx, gateway.CallTimeout, errTooLong)
+	timer := time.AfterFunc(cutOffTimeout, func() {
+		for ctx.Err() == nil {
+			if err := s.CutOff(); err != nil {
+				giveUp(err)
+			}
+			_ = base.Sleep(ctx, raftgroup.TickInterval) // The loop checks ctx.
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+		giveUp(nil)
+	}
+}

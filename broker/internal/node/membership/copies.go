@@ -1,0 +1,100 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Copies stores and runs this broker's copies of queue groups.
+type Copies interface {
+	// Open restores a group from the log and adds it to Config.Groups. Run starts the group's loop.
+	Open(entry.GroupID) error
+	Run(*raftgroup.Loop)
+	// Forget removes a group from the log. It records the last position that this broker's copy had
+	// reached; replicate.Config.Promised explains how that position is used.
+	Forget(g entry.GroupID, reached entry.Position) error
+}
+
+// AlignCopies opens the copies of queue groups that are newly placed on this broker, and closes
+// the copies that are no longer placed here. The error names the copies that could not be closed.
+// If a copy can't be opened, the broker fails.
+func (m *Member) AlignCopies(ctx context.Context) error {
+	select {
+	case m.aligning <- struct{}{}:
+		defer func() { <-m.aligning }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var errs []error
+	for id := range m.Layout.QueueGroups() {
+		has, wanted := m.Groups.Get(id) != nil, m.Layout.HasCopy(m.name, id)
+		switch {
+		case wanted && !has:
+			if err := m.openCopy(id); err != nil {
+				m.Life.Fail(err)
+				return err
+			}
+			m.Logger.Info("this broker gets a copy of a queue group", "group", id, "brokers", m.Layout.BrokersOf(id))
+		case has && !wanted:
+			if err := m.closeCopy(ctx, id); err != nil {
+				errs = append(errs, fmt.Errorf("group %d: %w", id, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (m *Member) openCopy(id entry.GroupID) error {
+	err := m.Copies.Open(id)
+	if err == nil {
+		m.Copies.Run(m.Groups.Get(id).Loop())
+	}
+	return err
+}
+
+// closeCopy drops this broker's copy of a group after another broker has taken the copy over. Dropping
+// the copy discards entries that this broker has acked, so the group must no longer depend on it.
+// closeCopy therefore first stops acking entries, and then asks the leader to confirm that this broker
+// is not a member. If the leader does not confirm that, closeCopy reopens the copy.
+func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
+	if err := m.persistMembers(); err != nil { // If the old member list stayed on disk, the next start would reopen the copy.
+		return err
+	}
+	if err := m.checkRemoved(ctx, id); err != nil {
+		return err
+	}
+	g := m.Groups.Get(id)
+	m.Groups.Delete(id) // From now on, this broker fetches the group's message bodies from other brokers.
+	g.Loop().Stop()
+	g.Checkpoints().Wait()
+	g.Node().Ring().Release()
+	m.Cluster.RemoveGroup(id)
+	m.Servers.Delete(id)
+	err := m.checkRemoved(ctx, id)
+	if err == nil {
+		err = m.Copies.Forget(id, g.Node().Status().Last)
+	}
+	if err != nil { // The caller retries.
+		if again := m.openCopy(id); again != nil {
+			m.Life.Fail(again)
+		}
+		return err
+	}
+	m.Logger.Info("this broker has given up its copy of a queue group, which is elsewhere now", "group", id, "brokers", m.Layout.BrokersOf(id))
+	return nil
+}
+
+// errStillMember means that a copy must stay open.
+var errStillMember = errors.New("the group still counts on this broker's copy")
+
+func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {
+	member, err := m.Gateways.Get(id).HasMember(ctx, m.Layout.ID())
+	if member {
+		err = errStillMember
+	}
+	return err
+}

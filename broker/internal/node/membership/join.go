@@ -1,0 +1,150 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// joinTimeout limits how long a cluster may take to admit a broker.
+const joinTimeout = 20 * time.Second
+
+// joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both
+// are encoded as JSON.
+type joinRequest struct {
+	Name string `json:"name"`
+	// Backbone is the address at which other brokers reach the sender.
+	Backbone string `json:"backbone"`
+	// Identity is the incarnation (the id) of the sender's data directory.
+	Identity uint64 `json:"identity"`
+	// Level is the highest format level that the sender reads.
+	Level uint64 `json:"level"`
+	// At lists the addresses at which the sender looks for the cluster. These addresses distinguish
+	// clusters that share external NATS servers.
+	At []string `json:"at"`
+	// Member holds the sender's raft id if the sender does not want to join, but only asks whether it
+	// was removed. In that case, all other fields except Name are ignored.
+	Member uint64 `json:"member,omitempty"`
+}
+
+type joinAnswer struct {
+	// Members are the cluster's members after the join or the removal.
+	Members *topology.Members `json:"members,omitempty"`
+	// Refusal says why the broker can't join.
+	Refusal string `json:"refusal,omitempty"`
+	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
+	// recovered without the requester.
+	Removed bool `json:"removed,omitempty"`
+	Lost    bool `json:"lost,omitempty"`
+}
+
+// Join asks a cluster to admit this broker, which has a new data directory with the given identity.
+// It returns once the broker is a member.
+func (l *Link) Join(ctx context.Context, at []string, identity uint64) error {
+	config := l.Config()
+	own, err := address.Towards(config.Listen, at[0])
+	if err != nil {
+		return fmt.Errorf("join: %w", err)
+	}
+	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
+	if err != nil {
+		return err
+	}
+	config.Peers = map[string]string{config.Name: own}
+	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
+	reply, err := backbone.Ask(ctx, config, at, request)
+	if err != nil {
+		return fmt.Errorf("join: %w", err)
+	}
+	var answer joinAnswer
+	if err := json.Unmarshal(reply, &answer); err != nil {
+		return fmt.Errorf("join: the cluster's answer: %w", err)
+	}
+	if answer.Refusal != "" || answer.Members == nil {
+		return fmt.Errorf("join: the cluster refuses this broker: %s", answer.Refusal)
+	}
+	if err := cluster.JoinAs(l.data, config.Name, answer.Members, identity); err != nil {
+		return fmt.Errorf("join: %w", err)
+	}
+	config.Peers, err = cluster.Peers(l.data, config.Name, config.Peers, true, config.Logger)
+	l.config.Store(&config)
+	return err
+}
+
+// Answer handles a join request. The sender has already proved that it knows the cluster's secret.
+// Answer returns nil to let another broker answer.
+func (m *Member) Answer(ctx context.Context, request []byte) []byte {
+	var r joinRequest
+	var answer joinAnswer
+	err := json.Unmarshal(request, &r)
+	if err == nil && r.Member != 0 {
+		answer, err = m.hasRemoved(ctx, r.Member)
+	} else if err == nil {
+		answer.Members, err = m.admit(ctx, r)
+	}
+	if errors.Is(err, errNotForThisBroker) {
+		return nil
+	}
+	if err != nil {
+		m.Logger.Warn("a broker was not let into the cluster", "request", string(request), "err", err)
+		answer.Refusal = err.Error()
+	}
+	reply, _ := json.Marshal(answer) // A joinAnswer always encodes.
+	return reply
+}
+
+// errNotForThisBroker means that another broker should answer the request.
+var errNotForThisBroker = errors.New("the request is for another broker, or arrived too early")
+
+func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
+	if !m.Life.Ready() || m.Cluster.Alone() || m.Link.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) }) {
+		return nil, errNotForThisBroker
+	}
+	if level := m.Metadata.FormatLevel(); r.Level < level {
+		return nil, fmt.Errorf("the joining broker reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
+	}
+	if !ValidName(r.Name) || r.Identity == 0 {
+		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
+	}
+	if _, _, err := net.SplitHostPort(r.Backbone); err != nil {
+		return nil, fmt.Errorf("the joining broker's backbone address: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	for r.Name == m.name || m.Cluster.Trusted(r.Name) {
+		// A removed broker with the same name will stop soon, so wait until it has stopped.
+		if slices.Contains(m.Layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
+			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
+		}
+	}
+	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+		return cluster.Join(members, r.Name, r.Backbone, r.Identity)
+	})
+	switch {
+	case errors.Is(err, cluster.ErrNameTaken):
+		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
+		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
+	case err != nil:
+		return nil, err
+	default:
+		m.Logger.Info("a broker joins the cluster", "broker", r.Name, "at", r.Backbone)
+	}
+	return m.Metadata.Members(), nil
+}
+
+// ValidName reports whether a broker may have the given name.
+func ValidName(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.@"
+	return name != "" && len(name) <= 64 && strings.Trim(name, allowed) == ""
+}

@@ -1,0 +1,158 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/address"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// MinSecret is the minimum length that a new cluster's secret should have, in bytes.
+const MinSecret = 16
+
+// Link holds the settings with which this broker reaches the other brokers. The settings change when
+// this broker joins a cluster, or when it is standalone and begins to let others join (Member.Open).
+type Link struct {
+	data       string
+	config     atomic.Pointer[backbone.Config]
+	nextSecret atomic.Value // a string; "" if the secret is unchanged
+}
+
+// NewLink returns the link of the broker with the given data directory.
+func NewLink(data string, c backbone.Config) *Link {
+	if c.Secret != "" && len(c.Secret) < MinSecret && c.NATS == "" {
+		c.Logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
+			"characters", len(c.Secret), "recommended", MinSecret)
+	}
+	l := &Link{data: data}
+	l.nextSecret.Store("")
+	c.NextSecret = func() string { return l.nextSecret.Load().(string) }
+	l.config.Store(&c)
+	return l
+}
+
+// Config returns the current settings.
+func (l *Link) Config() backbone.Config { return *l.config.Load() }
+
+// AcceptSecret lets other brokers log in with the given secret as well as with this broker's own.
+func (l *Link) AcceptSecret(next string) {
+	if next == l.Config().Secret {
+		next = ""
+	}
+	if l.nextSecret.Swap(next) != next && next != "" {
+		l.Config().Logger.Info("brokers with the new cluster secret are now accepted; restart this broker so that it uses the new secret too")
+	}
+}
+
+// Connect starts the links to the other brokers. REQUIRES: the groups are open.
+func (m *Member) Connect(ctx context.Context) error {
+	m.Life.SetNotReady("this broker is not yet listening for the other brokers")
+	m.Cluster.WarnIfNotMember()
+	if err := m.Cluster.Start(ctx); err != nil {
+		return err
+	}
+	m.Life.SetCluster(m.Cluster)
+	if !m.Cluster.Alone() {
+		m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+		m.Life.Spawn(m.warnOfLoopback)
+	}
+	return nil
+}
+
+// Open lets other brokers join this standalone broker, and persists the settings for the next
+// start. clients holds the URLs to advertise to clients from now on.
+func (m *Member) Open(ctx context.Context, o apitypes.Opening, clients []string) error {
+	_, _, err := net.SplitHostPort(o.Backbone)
+	switch {
+	case err != nil:
+		return fmt.Errorf("backbone %q: write HOST:PORT, as other brokers reach this one", o.Backbone)
+	case address.IsWildcard(o.Backbone):
+		return fmt.Errorf("backbone %q: name the address at which other brokers reach this one", o.Backbone)
+	case len(o.Secret) < MinSecret:
+		return fmt.Errorf("the cluster's secret has %d characters, and needs %d", len(o.Secret), MinSecret)
+	}
+	known := m.Metadata.Members()
+	if known == nil {
+		return errors.New("the broker has just begun to write newer formats: try again in a moment")
+	}
+	if _, err := cluster.WithBackbone(known, o.Backbone, o.Copies, o.Groups); err != nil {
+		return err
+	}
+	link := m.Link.Config()
+	link.Peers, link.Listen, link.Secret = map[string]string{link.Name: o.Backbone}, o.Backbone, o.Secret
+	err = m.Cluster.Open(ctx, link, clients, func() error {
+		if err := cluster.KeepOpened(m.Link.data, o.Backbone, o.Secret); err != nil {
+			return err
+		}
+		err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+			return cluster.WithBackbone(members, o.Backbone, o.Copies, o.Groups)
+		})
+		if err == nil {
+			err = m.KeepMembers(m.Metadata.Members())
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	m.Link.config.Store(&link)
+	m.Life.Spawn(func() { m.WatchRemoval(m.askOthers) })
+	m.Logger.Info("other brokers can join this one", "at", o.Backbone)
+	return nil
+}
+
+// AnnounceAddress writes this broker's backbone address into the topology. If that fails, it
+// retries in the background.
+func (m *Member) AnnounceAddress(ctx context.Context) {
+	at := m.Link.Config().Peers[m.name]
+	if address.IsWildcard(at) {
+		return // The broker is standalone, or its address is only in the other brokers' flags.
+	}
+	announce := func(ctx context.Context) bool {
+		return m.Metadata.FormatLevel() >= 2 && m.change(ctx, func(members *topology.Members) (*topology.Members, error) {
+			return cluster.WithAddress(members, m.Layout.ID(), at)
+		}) == nil
+	}
+	if announced := announce(ctx); !announced {
+		m.Life.Run(func(ctx context.Context) {
+			for !announced && base.Sleep(ctx, time.Second) == nil {
+				announced = announce(ctx)
+			}
+		})
+	}
+}
+
+// warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It
+// resolves names, because a machine's own name often resolves to loopback. Such a mix of addresses is
+// not an error, since the brokers may be connected through a tunnel.
+func (m *Member) warnOfLoopback() {
+	if m.Link.Config().NATS != "" {
+		return
+	}
+	var loopback, others []string
+	for _, name := range m.Layout.Names() {
+		at := m.Cluster.Address(name)
+		if name == m.name && !address.IsWildcard(m.Link.Config().Listen) {
+			at = m.Link.Config().Listen
+		}
+		switch ips, _ := net.DefaultResolver.LookupIP(m.Life.Context(), "ip", address.Host(at)); {
+		case len(ips) == 0: // The backbone warns about names that don't resolve.
+		case ips[0].IsLoopback():
+			loopback = append(loopback, name+"="+at)
+		default:
+			others = append(others, name+"="+at)
+		}
+	}
+	if len(loopback) > 0 && len(others) > 0 {
+		m.Logger.Warn("brokers on other machines can't reach a loopback address: change it in --backbone or --cluster", "loopback", loopback, "others", others)
+	}
+}

@@ -1,0 +1,129 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// changeTimeout is how long a change of the member list may take before it is tried again.
+const changeTimeout = 5 * time.Second
+
+// Config holds a Member's dependencies on the rest of the broker.
+type Config struct {
+	Life     *lifecycle.State
+	Link     *Link
+	Layout   *cluster.Layout
+	Cluster  *cluster.Cluster
+	Metadata *metadata.Store
+	// Gateways, Groups and Servers are the tables described in cluster.Config.
+	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	Servers  *base.Table[entry.GroupID, *gateway.Server]
+	Copies   Copies
+	// KeepMembers persists the member list for the next start.
+	KeepMembers func(*topology.Members) error
+	Logger      *slog.Logger
+}
+
+// Member is this broker as a member of its cluster.
+type Member struct {
+	Config
+	name           string
+	membersChanged chan struct{} // holds a token after the member list has changed
+	aligning       chan struct{} // holds a token while copies are being opened or closed
+}
+
+// New returns a member that is not connected yet.
+func New(c Config) *Member {
+	return &Member{Config: c, name: c.Layout.Self(), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1)}
+}
+
+// SetMembers is called when the member list in the local topology changes.
+func (m *Member) SetMembers(members *topology.Members) {
+	m.Cluster.SetMembers(members)
+	if !m.Cluster.IsMember() {
+		m.Life.Spawn(m.awaitRemoval)
+	}
+	m.Wake()
+}
+
+// Wake makes Follow check the member list again.
+func (m *Member) Wake() {
+	select {
+	case m.membersChanged <- struct{}{}:
+	default:
+	}
+}
+
+// errParting means that the member list can't be persisted yet. If it were persisted now, this broker
+// could not reach a removed broker after a restart.
+var errParting = errors.New("the vote of a broker that was removed may still be needed")
+
+// persistMembers persists the member list for the next start. It keeps the old list while a removed
+// broker's vote may be needed, because that broker must still be able to restart and to be reached.
+func (m *Member) persistMembers() error {
+	members := m.Layout.Members()
+	if m.Cluster.Parting() {
+		return errParting
+	}
+	return m.KeepMembers(members)
+}
+
+// Follow runs until the broker stops. Whenever the member list changes, Follow persists it, and opens
+// or closes this broker's copies to match it.
+func (m *Member) Follow() {
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-m.membersChanged:
+		case <-retry:
+		case <-m.Life.Context().Done():
+			return
+		}
+		retry = nil
+		kept := m.persistMembers()
+		if kept != nil && !errors.Is(kept, errParting) {
+			m.Logger.Error("can't save the cluster's members", "err", kept)
+		}
+		ctx, cancel := context.WithTimeout(m.Life.Context(), changeTimeout)
+		err := errors.Join(kept, m.AlignCopies(ctx))
+		cancel()
+		if err != nil {
+			m.Logger.Debug("a change of the members is not fully applied yet; retrying", "err", err)
+			retry = time.After(time.Second)
+		}
+	}
+}
+
+// AddGroups adds queue groups to the cluster until it has at least n, or the broker stops.
+func (m *Member) AddGroups(n int) {
+	for n > m.Layout.Groups() {
+		err := m.change(m.Life.Context(), func(members *topology.Members) (*topology.Members, error) {
+			return cluster.WithGroups(members, n, m.Cluster.Reaches), nil
+		})
+		if err != nil {
+			m.Logger.Debug("can't add queue groups yet; retrying", "groups", n, "err", err)
+			if base.Sleep(m.Life.Context(), time.Second) != nil {
+				return
+			}
+		}
+	}
+}
+
+// change makes one attempt to change the member list in the topology.
+func (m *Member) change(ctx context.Context, f func(*topology.Members) (*topology.Members, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	return m.Metadata.ChangeMembers(ctx, f)
+}

@@ -1,0 +1,106 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// removalInterval is how often a cut-off broker asks whether it was removed. A broker that was away
+// during its removal doesn't know that it was removed, and the other brokers no longer talk to it.
+const removalInterval = 3 * time.Second
+
+// WatchRemoval stops this broker if it was removed from its cluster while it was away. The first
+// check runs immediately, because otherwise removed brokers that restart together could form a
+// majority of their old cluster and serve clients again. The callback passes a request to
+// Member.Answer on another broker, and returns nil if no broker replies.
+func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
+	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
+	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {
+		if !starts && m.Life.CutOff() == nil {
+			continue
+		}
+		var answer joinAnswer
+		switch {
+		case json.Unmarshal(ask(request), &answer) != nil: // No broker has answered.
+		case answer.Removed:
+			m.end(answer.Members)
+			return
+		case answer.Lost:
+			m.Life.Fail(cluster.ErrLost)
+			return
+		}
+	}
+}
+
+// askOthers sends a request to the other brokers, connecting as a non-member. It returns nil if no
+// broker replies.
+func (m *Member) askOthers(request []byte) []byte {
+	var others []string
+	for _, name := range m.Layout.Names() {
+		if name != m.name {
+			others = append(others, m.Cluster.Address(name))
+		}
+	}
+	config := m.Link.Config()
+	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // Listen elsewhere, because this broker already uses its configured address.
+	ctx, cancel := context.WithTimeout(m.Life.Context(), removalInterval)
+	defer cancel()
+	reply, _ := backbone.Ask(ctx, config, others, request) // After an error, WatchRemoval asks again.
+	return reply
+}
+
+// hasRemoved builds the answer to the question whether the broker with the given raft id was removed
+// and no longer votes in the topology's group. It returns errNotForThisBroker if the id is unknown or
+// belongs to a current member.
+func (m *Member) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, err error) {
+	members := m.Metadata.Members()
+	if members == nil || members.OwnerOf(id) == nil {
+		return answer, errNotForThisBroker
+	}
+	if members.OwnerOf(id).Lost {
+		return joinAnswer{Lost: true}, nil
+	}
+	if members.OwnerOf(id).State != topology.Removed {
+		return answer, errNotForThisBroker
+	}
+	votes, err := m.Gateways.Get(entry.Topology).HasMember(ctx, id)
+	if err == nil && !votes {
+		answer = joinAnswer{Removed: true, Members: members}
+	}
+	return answer, err
+}
+
+// end stops this broker with the fatal error cluster.ErrRemoved. It persists the new member list, so
+// that the broker knows about the removal at its next start.
+func (m *Member) end(members *topology.Members) {
+	another := members != nil && slices.ContainsFunc(members.Brokers, func(o topology.Member) bool { return o.Name == m.name && o.State != topology.Removed })
+	if members != nil && !another { // If a new broker has reused the name, don't store the list: at its next start, this broker would mistake itself for the new one.
+		if err := m.KeepMembers(members); err != nil {
+			m.Logger.Warn("can't record that this broker was removed", "err", err) // At its next start the broker asks the others.
+		}
+	}
+	m.Life.Fail(cluster.ErrRemoved)
+}
+
+// awaitRemoval stops this removed broker once it has left the topology's raft group. Until then its
+// vote may be needed.
+func (m *Member) awaitRemoval() {
+	for base.Sleep(m.Life.Context(), time.Second) == nil {
+		ctx, cancel := context.WithTimeout(m.Life.Context(), changeTimeout)
+		member, err := m.Gateways.Get(entry.Topology).HasMember(ctx, m.Layout.ID())
+		cancel()
+		if err == nil && !member {
+			m.end(m.Layout.Members())
+			return
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package metadata
+
+import (
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// assignments records which group was chosen for each queue that this broker is declaring. Such a
+// queue may not be registered in the topology yet. Without this record, queues declared concurrently
+// would all go to the same group.
+type assignments struct {
+	mu     sync.Mutex
+	queues map[entry.QueueID]entry.GroupID
+}
+
+// assign chooses the group of a new queue. The caller must call the returned function once the queue is
+// registered or the declare has failed. A queue that is tied to its broker or connection goes to the
+// in-memory group. For other queues, the queue's leader locator decides:
+//   - "client-local": the emptiest group whose preferred leader is this broker
+//   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
+//   - no locator: like "client-local", unless that group has many more queues than the emptiest group
+//
+// The rule without a locator is a compromise. If the clients and the leader are on one broker, a
+// message crosses the network half as often. But if an application declares all its queues over a
+// single connection, one broker should not become the leader of all those queues.
+//
+// Two brokers that declare at the same time may choose the same group. Preventing that would cost each
+// declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
+func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
+	if queueargs.InMemory(q) {
+		return m.MemoryGroup(), func() {}
+	}
+	p := &m.assignments
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	m.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
+	if p.queues == nil {
+		p.queues = make(map[entry.QueueID]entry.GroupID)
+	}
+	p.queues[q.ID] = chosen
+	return chosen, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.queues, q.ID)
+	}
+}
+
+// eachAssigned chooses a group for each durable queue, and calls fn with the queue and the group. Each
+// choice takes the earlier choices into account. REQUIRES: m.assignments is locked.
+func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
+	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
+	for id := range m.Layout.QueueGroups() {
+		_, term := m.Gateways.Get(id).Known()
+		led[id] = term > 0
+	}
+	m.View(func(s *topology.State) {
+		for id := range led {
+			has[id] = s.QueuesIn(id)
+		}
+		for other, id := range m.assignments.queues {
+			if s.QueueByID(other) == nil { // Registered queues are counted above.
+				has[id]++
+			}
+		}
+	})
+	for _, q := range queues {
+		chosen := m.Layout.ChooseGroup(queueargs.LeaderLocator(q), func(id entry.GroupID) bool { return led[id] }, func(id entry.GroupID) int { return has[id] })
+		has[chosen]++
+		fn(q, chosen)
+	}
+}
+
+// MemoryGroup is the group of this broker's in-memory queues.
+func (m *Store) MemoryGroup() entry.GroupID { return m.Layout.VolatileGroup(m.Layout.Self()) }

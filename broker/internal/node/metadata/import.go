@@ -1,0 +1,114 @@
+package metadata
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// maxMade is the maximum number of queues that one submission creates or deletes in a group.
+const maxMade = 1000
+
+// Import applies a set of ops atomically, including ops that register queues. It assigns ids and
+// groups to the queues, and then calls the given function to encode the ops. Like DeclareQueue, it
+// creates the queues in their groups before it submits the ops. The size argument is an estimate of
+// the memory that the new objects need.
+//
+// The results are the same as for Change. If ctx ends or the broker stops, Import may return an
+// error although the ops took effect.
+func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64, ops func() ([]byte, error)) ([]topology.OpResult, error) {
+	if err := m.awaitRoom(ctx, size); err != nil {
+		return nil, err
+	}
+	m.assignAll(queues)
+	all, err := ops()
+	if err != nil {
+		return nil, err
+	}
+	if err := m.makeAll(ctx, queues); err != nil {
+		raftgroup.GiveOps(all)
+		m.dropMade(queues)
+		return nil, err
+	}
+	results, err := m.Change(ctx, all)
+	if err != nil {
+		return nil, err // The outcome is unknown. Reconcile later removes any queues that were not registered.
+	}
+	var unregistered []*topology.Queue
+	m.View(func(s *topology.State) {
+		for _, q := range queues {
+			if s.QueueByID(q.ID) == nil { // Another client declared the queue first, or the vhost is gone.
+				unregistered = append(unregistered, q)
+			}
+		}
+	})
+	m.Counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
+	m.dropMade(unregistered)
+	return results, nil
+}
+
+// assignAll gives queues their ids and groups.
+func (m *Store) assignAll(queues []*topology.Queue) {
+	var logged []*topology.Queue
+	for _, q := range queues {
+		q.ID = entry.QueueID(base.RandomID())
+		if queueargs.InMemory(q) {
+			q.Group, q.Broker, q.Boot = m.MemoryGroup(), m.Layout.Self(), m.Boot
+		} else {
+			logged = append(logged, q)
+		}
+	}
+	m.assignments.mu.Lock()
+	defer m.assignments.mu.Unlock()
+	m.eachAssigned(logged, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
+}
+
+// makeAll creates the queues in their groups.
+func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
+	return m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
+		ops := raftgroup.TakeOps()
+		for _, q := range part {
+			ops = queue.AppendCreate(ops, q.ID, m.Settings(q))
+		}
+		if _, err := m.Gateways.Get(group).SubmitAndWait(ctx, ops); err != nil {
+			return fmt.Errorf("queue group %d: %w", group, err)
+		}
+		return nil
+	})
+}
+
+// dropMade deletes queues from their groups. The queues were created there, but never registered.
+func (m *Store) dropMade(queues []*topology.Queue) {
+	_ = m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
+		ops := raftgroup.TakeOps()
+		for _, q := range part {
+			ops = queue.AppendDelete(ops, q.ID, false)
+		}
+		m.Gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
+		return nil
+	})
+}
+
+// eachPart splits the queues by group and calls fn with at most maxMade queues at a time.
+func (m *Store) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
+	byGroup := make(map[entry.GroupID][]*topology.Queue)
+	for _, q := range queues {
+		byGroup[q.Group] = append(byGroup[q.Group], q)
+	}
+	for group, all := range base.InKeyOrder(byGroup) {
+		for part := range slices.Chunk(all, maxMade) {
+			if err := fn(group, part); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

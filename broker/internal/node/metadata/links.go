@@ -1,0 +1,59 @@
+package metadata
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// The methods in this file are used only by the links package.
+
+// LinksChanged returns a channel that receives a signal when the definitions or the assignments of
+// links have changed. Only one goroutine may receive from it.
+func (m *Store) LinksChanged() <-chan struct{} { return m.replica.linksChanged }
+
+// noteLinks sends the signal of LinksChanged if it is due. REQUIRES: mu held.
+func (r *replica) noteLinks() {
+	if version := r.mu.state.LinksVersion() + r.mu.state.AssignmentsVersion(); version != r.linksVersion {
+		r.linksVersion = version
+		select {
+		case r.linksChanged <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// ReachLeader returns nil once the topology's current leader has answered this broker. The leader
+// proves its role with a round of heartbeats, so nothing is written to a disk.
+func (m *Store) ReachLeader(ctx context.Context) error {
+	if m.Cluster.Alone() {
+		return nil
+	}
+	isMember, err := m.Gateways.Get(entry.Topology).HasMember(ctx, m.Layout.ID())
+	if err == nil && !isMember {
+		return cluster.ErrRemoved
+	}
+	return err
+}
+
+// LeadingTerm returns the raft term in which this broker leads the topology, or 0 if it does not lead.
+func (m *Store) LeadingTerm() uint64 {
+	if leader, term := m.Gateways.Get(entry.Topology).Known(); leader == m.Layout.Self() {
+		return term
+	}
+	return 0
+}
+
+// Unreachable returns the members that this broker can't reach, each with the time at which the
+// contact was lost. The time is zero for a member that never connected.
+func (m *Store) Unreachable() map[string]time.Time {
+	since := make(map[string]time.Time)
+	for _, p := range m.Cluster.Peers() {
+		if !p.Up {
+			since[p.Name] = p.Since
+		}
+	}
+	return since
+}

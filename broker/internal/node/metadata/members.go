@@ -1,0 +1,119 @@
+package metadata
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// rebalancedTimeout is the timeout for recording in the topology that a group is rebalanced.
+const rebalancedTimeout = time.Second
+
+// alignInterval is how often the topology's leader checks whether the recorded member list is up to
+// date.
+const alignInterval = time.Second
+
+// Members returns the cluster's member list, or nil while the format level is below 1.
+func (m *Store) Members() (members *topology.Members) {
+	m.View(func(s *topology.State) { members = s.Members() })
+	return members
+}
+
+// ErrNoMembers is returned while the format level is below 1: the topology has no member list then.
+var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
+
+// ChangeMembers replaces the member list with the result of the function change. If the list was
+// updated concurrently, change is called again. If change returns a nil list or an error,
+// ChangeMembers leaves the member list alone and returns that error, if any.
+func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
+	for {
+		known := m.Members()
+		if known == nil {
+			return ErrNoMembers
+		}
+		next, err := change(known)
+		if err != nil || next == nil {
+			return err
+		}
+		results, err := m.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
+		if err != nil {
+			return err
+		}
+		if len(results) == 1 && results[0].Code == topology.Invalid {
+			return errors.New("the new list of cluster members is invalid")
+		}
+		if len(results) == 1 && results[0].Code == topology.OK {
+			return nil
+		}
+		// Another update was applied first, or the result was lost. Retry with the current member list.
+	}
+}
+
+// Rebalanced records that a queue group, which this broker leads, now has its copies on the brokers
+// assigned to it. The argument "at" holds the numbers of those brokers.
+func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
+	m.Spawn(func() {
+		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
+		defer cancel()
+		err := m.ChangeMembers(ctx, func(known *topology.Members) (*topology.Members, error) {
+			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
+				return nil, nil
+			}
+			next := known.NextVersion()
+			next.Groups[g].Before = nil
+			return next, nil
+		})
+		if err != nil { // The group's leader will call Rebalanced again.
+			m.Logger.Debug("can't record in the topology yet that a queue group has moved", "group", g, "err", err)
+		}
+	})
+}
+
+// noteMembers calls OnMembers if the members have changed. REQUIRES: mu held.
+func (r *replica) noteMembers() {
+	if m := r.mu.state.Members(); m != r.members {
+		if r.members != nil && m != nil && len(m.Groups) > len(r.members.Groups) {
+			r.store.evenly.Store(true)
+		}
+		r.members, r.aligned = m, time.Time{} // Let alignMembers run at once: another rebalancing step may follow.
+		r.store.Observer.OnMembers(m)
+	}
+}
+
+// alignMembers proposes the next update of the member list, or the next rebalancing step, if this
+// broker leads the topology.
+func (r *replica) alignMembers() {
+	if r.loop.Term() == 0 || r.mu.state.FormatLevel() < 1 || r.proposing.Load() {
+		return
+	}
+	now := r.loop.Now()
+	if now.Sub(r.aligned) < alignInterval {
+		return
+	}
+	r.aligned = now
+	var raft replicate.Members
+	if r.node != nil {
+		raft = r.node.Members()
+	}
+	var told cluster.Announced
+	if c := r.store.Cluster; !c.Alone() {
+		told = c.Announced()
+	}
+	known := r.mu.state.Members()
+	next := r.store.Layout.Align(known, raft, told)
+	if next == nil && !r.store.Cluster.Alone() && !cluster.HasRemovedMember(known, raft) {
+		next = cluster.Rebalance(known, r.store.Cluster.Reaches, r.store.Cluster.Lost)
+	}
+	if next != nil {
+		r.propose(topology.AppendPutMembers(raftgroup.TakeOps(), next), func() {
+			r.store.Logger.Debug("the members have changed in the topology", "version", next.Version)
+		})
+	}
+}

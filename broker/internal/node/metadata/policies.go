@@ -1,0 +1,97 @@
+package metadata
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Some settings of a queue come from policies, and the queue's group must know them. The group's
+// leader updates those settings when the topology changes, right after the leader is elected, and at
+// each sweep (a periodic run of Reconcile).
+
+// Settings returns the settings that a queue should have in its group.
+func (m *Store) Settings(q *topology.Queue) queue.Settings {
+	return m.Defaults.Settings(q, m.FormatLevel())
+}
+
+// changesSettings reports whether a queue's settings may differ from those of its declaration. They
+// do if the format level has risen since: a quorum queue then gets its priorities.
+func (m *Store) changesSettings(s *topology.State) bool {
+	return s.HadPolicies() || m.Defaults.DeliveryLimit > 0 || s.FormatLevel() >= topology.FeatureLevel
+}
+
+// warnOfDrops logs one warning if the default delivery limit makes some of the queues drop messages.
+func (m *Store) warnOfDrops(queues ...*topology.Queue) {
+	queues = slices.DeleteFunc(slices.Clone(queues), func(q *topology.Queue) bool { return !m.Defaults.Drops(q) })
+	if len(queues) > 0 {
+		m.Logger.Warn("quorum queues without a dead-letter exchange drop a message at --default-delivery-limit",
+			"limit", m.Defaults.DeliveryLimit, "queues", len(queues), "first", queues[0].Name, "vhost", queues[0].Vhost)
+	}
+}
+
+// warnOfFormerRules names the policies that are not revised. It does so once, as soon as a change would revise them.
+func (r *replica) warnOfFormerRules() {
+	if r.rulesChecked || !r.quorums.known.Load() || r.mu.state.FormatLevel() < topology.RevisionLevel {
+		return
+	}
+	r.rulesChecked = true
+	for _, p := range r.mu.state.Policies() {
+		if p.HasFormerRules() {
+			r.store.Logger.Warn("a policy keeps the rules of release 0.3.0 until you change it: see \"Policies from earlier releases\" in docs/compatibility.md",
+				"policy", p.Name, "vhost", p.Vhost, "operator", p.Operator)
+		}
+	}
+}
+
+// applyPolicies applies the queues' current policy settings in the groups that this broker leads.
+func (m *Store) applyPolicies(queues []*topology.Queue) {
+	m.Observer.OnPolicies(queues)
+	byGroup := make(map[entry.GroupID][]*topology.Queue)
+	for _, q := range queues {
+		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
+			if id != entry.Topology {
+				byGroup[id] = append(byGroup[id], q)
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
+		if g := m.Groups.Get(id); g != nil {
+			g.ApplyPolicies(byGroup[id])
+		}
+	}
+}
+
+// TakeLead is called when this broker becomes a group's leader. It completes expiries and policy
+// updates that the previous leader may have left unfinished. The local topology may be stale, so
+// TakeLead lets it catch up before applying the policies.
+func (m *Store) TakeLead(g *queuegroup.Group) {
+	m.finishExpiries(g)
+	policies := false
+	m.View(func(s *topology.State) { policies = m.changesSettings(s) })
+	if !policies {
+		return
+	}
+	m.Spawn(func() {
+		ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
+		defer cancel()
+		if m.CatchUp(ctx) != nil {
+			return // The next sweep completes the work.
+		}
+		var all []*topology.Queue
+		m.View(func(s *topology.State) {
+			for _, q := range s.AllQueues() {
+				if q.Has(g.ID()) {
+					all = append(all, q)
+				}
+			}
+		})
+		g.ApplyPolicies(all)
+	})
+}

@@ -1,0 +1,72 @@
+package metadata
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Expired unregisters a queue that its group has deleted as unused (x-expires).
+func (m *Store) Expired(id entry.QueueID) {
+	m.Spawn(func() {
+		q := m.queueByID(id)
+		if q == nil {
+			return
+		}
+		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
+		ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
+		defer cancel()
+		if err := m.unregister(ctx, q); err != nil && m.Context.Err() == nil {
+			m.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)
+		}
+	})
+}
+
+// Deleted is called when a group led by this broker has deleted a queue for a client. Normally the
+// client's broker unregisters the queue. Deleted does so too, in case the client's broker was cut off.
+// If the queue stayed registered, publishes to it would be dropped until the next run of Reconcile.
+func (m *Store) Deleted(id entry.QueueID) {
+	time.AfterFunc(removalTimeout, func() {
+		q := m.queueByID(id)
+		if q != nil {
+			m.unregisterLater(q)
+		}
+	})
+}
+
+// finishExpiries unregisters queues that the group's previous leader deleted as expired but did not
+// unregister. Queues are created before they are registered, so a registered queue that is missing
+// from its group must have been deleted.
+func (m *Store) finishExpiries(g *queuegroup.Group) {
+	var left []entry.QueueID
+	m.View(func(s *topology.State) {
+		for _, q := range s.AllQueues() {
+			if q.Argument("x-expires") == nil || q.Group != g.ID() {
+				continue
+			}
+			if _, there := g.State().Queue(q.ID); !there {
+				left = append(left, q.ID)
+			}
+		}
+	})
+	for _, id := range left {
+		m.Spawn(func() { m.finishExpiry(g.ID(), id) })
+	}
+}
+
+// finishExpiry catches up with the topology and calls Store.Expired, unless the queue has changed groups.
+func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
+	ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
+	defer cancel()
+	if m.CatchUp(ctx) != nil {
+		return // The next run of Reconcile recreates the queue.
+	}
+	q := m.queueByID(id)
+	if q != nil && q.Group == g {
+		m.Expired(id)
+	}
+}

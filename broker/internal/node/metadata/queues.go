@@ -1,0 +1,340 @@
+package metadata
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// DeclareQueue registers a queue that does not exist yet.
+//
+// The queue is created in its group before it is registered; otherwise an early publish would be
+// dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
+// queue when a standalone broker starts. It also runs once a minute, and removes the queue once two
+// of those runs have found it.
+func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
+	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
+		return q, false, nil
+	}
+	if err := m.awaitRoom(ctx, 0); err != nil {
+		return nil, false, err
+	}
+	if full := m.checkLimit(&wanted).Refusal(wanted.Vhost); full != nil {
+		return nil, false, full
+	}
+	wanted.ID = entry.QueueID(base.RandomID())
+	m.View(func(s *topology.State) { s.WithPolicies(&wanted) })
+	group, assigned := m.assign(&wanted)
+	defer assigned()
+	wanted.Group = group
+	if wanted.Group >= entry.Volatile {
+		wanted.Broker, wanted.Boot = m.Layout.Self(), m.Boot
+	}
+	g := m.Gateways.Get(wanted.Group)
+	ops := queue.AppendCreate(raftgroup.TakeOps(), wanted.ID, m.Settings(&wanted))
+	if _, err := g.SubmitAndWait(ctx, ops); err != nil {
+		return nil, false, err
+	}
+	result, err := m.register(ctx, &wanted)
+	if err != nil {
+		return nil, false, err
+	}
+	if result.Code == topology.OK {
+		m.Counters.QueuesCreated.Add(1)
+		m.warnOfDrops(result.Queue)
+		return result.Queue, true, nil
+	}
+	// Another client declared the queue first, or its vhost is gone.
+	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
+	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
+		return nil, false, refusal
+	}
+	return result.Queue, false, nil
+}
+
+// register enters a queue into the topology.
+func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.OpResult, error) {
+	ops, err := topology.AppendDeclareQueue(raftgroup.TakeOps(), wanted)
+	if err != nil {
+		return topology.OpResult{}, err
+	}
+	results, err := m.Change(ctx, ops)
+	if err != nil {
+		return topology.OpResult{}, err
+	}
+	// If there is no result, the op was applied under the previous leader. The topology shows the outcome.
+	result := topology.OpResult{Code: topology.Exists}
+	if len(results) > 0 {
+		result = results[0]
+	}
+	if result.Queue == nil {
+		result.Queue = m.Queue(wanted.Vhost, wanted.Name)
+	}
+	if result.Code == topology.Exists && result.Queue != nil && result.Queue.ID == wanted.ID {
+		result.Code = topology.OK
+	}
+	if result.Queue == nil && len(results) == 0 {
+		result = m.checkLimit(wanted) // The queue limit may explain why the queue is missing.
+	}
+	if result.Queue == nil && result.Refusal(wanted.Vhost) == nil {
+		return result, topology.NoSuchQueue(wanted.Vhost, wanted.Name) // The queue was deleted right after its creation.
+	}
+	return result, nil
+}
+
+func (m *Store) checkLimit(wanted *topology.Queue) (result topology.OpResult) {
+	m.View(func(s *topology.State) { result = s.CheckQueueLimit(wanted.Vhost, wanted.Name) })
+	return result
+}
+
+func (m *Store) Queue(vhost, name string) (q *topology.Queue) {
+	m.View(func(s *topology.State) { q = s.RegisteredQueue(vhost, name) })
+	return q
+}
+
+func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
+	m.View(func(s *topology.State) { q = s.QueueByID(id) })
+	return q
+}
+
+// DeleteQueue removes q from its group and then from the registry. A crash in between leaves the
+// queue registered but empty; in that case the deletion was never confirmed. As in RabbitMQ,
+// unacked messages don't count for the if-empty condition and for the returned number.
+//
+// If ctx ends first, the request is not resent to a later leader. The current leader may still have
+// deleted the queue. If so, a background check unregisters the queue, because a queue that is
+// registered but missing from its group would accept publishes and drop them.
+func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
+	ready, err := m.deleteQueue(ctx, q, ifUnused, ifEmpty)
+	if err != nil && ctx.Err() != nil {
+		m.unregisterLater(q)
+	}
+	return ready, err
+}
+
+func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
+	for {
+		q = m.current(q)
+		if m.Gateways.Get(q.Group) == nil {
+			return 0, nil
+		}
+		if m.isHeld(q) { // Wait: the queue may be about to get messages in another group.
+			if err := base.Sleep(ctx, time.Millisecond); err != nil {
+				return 0, err
+			}
+			continue
+		}
+		n, err := m.deleteFrom(ctx, q, ifUnused, ifEmpty)
+		if ready += n; err != nil {
+			return 0, err
+		}
+		if m.current(q).Group == q.Group && !m.isHeld(q) {
+			return ready, m.unregister(ctx, q)
+		}
+	}
+}
+
+// isHeld reports whether q's publishers are waiting for q to change groups.
+func (m *Store) isHeld(q *topology.Queue) bool {
+	now := m.queueByID(q.ID)
+	return now != nil && now.Next != 0
+}
+
+// deleteFrom deletes a queue from its group.
+func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
+	left, err := m.formerCounts(ctx, q)
+	switch {
+	case err != nil:
+		return 0, err
+	case ifUnused && left.Consumers > 1: // One consumer is the worker that relocates the queue.
+		return 0, topology.QueueInUse(q.Vhost, q.Name)
+	case ifEmpty && left.Ready+left.Unacked+left.Delayed > 0: // Unacked messages may be in transit to the new group.
+		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	}
+	ready, err := m.Gateways.Get(q.Group).Delete(ctx, q.ID, ifUnused, ifEmpty)
+	switch {
+	case errors.Is(err, gateway.ErrInUse):
+		return 0, topology.QueueInUse(q.Vhost, q.Name)
+	case errors.Is(err, gateway.ErrNotEmpty):
+		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	case err != nil:
+		return 0, err
+	}
+	return ready + left.Ready + left.Delayed, nil
+}
+
+// PurgeQueue removes the ready messages of q and returns their number.
+func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error) {
+	q = m.current(q)
+	g := m.Gateways.Get(q.Group)
+	if g == nil {
+		return 0, nil
+	}
+	left := uint64(0)
+	if q.Former != 0 {
+		var err error
+		if left, err = m.Gateways.Get(q.Former).Purge(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+			return 0, err
+		}
+	}
+	n, err := g.Purge(ctx, q.ID)
+	return left + n, err
+}
+
+// formerCounts returns q's message and consumer counts in its former group.
+func (m *Store) formerCounts(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+	if q.Former == 0 {
+		return gateway.QueueCounts{}, nil
+	}
+	left, err := m.Gateways.Get(q.Former).Count(ctx, q.ID)
+	if errors.Is(err, queue.ErrNoQueue) {
+		err = nil
+	}
+	return left, err
+}
+
+func (m *Store) QueueCounts(ctx context.Context, q *topology.Queue) (ready uint64, consumers int, err error) {
+	counts, err := m.counted(ctx, q)
+	return counts.Ready, counts.Consumers, err
+}
+
+// MessageCount returns the number of q's ready, unacked and delayed messages. During a relocation, a
+// message in transit may be counted twice. No message is missed, because the former group is asked first.
+func (m *Store) MessageCount(ctx context.Context, q *topology.Queue) (uint64, error) {
+	q = m.current(q)
+	former, err := m.formerCounts(ctx, q)
+	g := m.Gateways.Get(q.Group)
+	if err != nil || g == nil {
+		return 0, err
+	}
+	counts, err := g.Count(ctx, q.ID)
+	return former.Ready + former.Unacked + former.Delayed + counts.Ready + counts.Unacked + counts.Delayed, err
+}
+
+func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+	q = m.current(q)
+	g := m.Gateways.Get(q.Group)
+	if g == nil {
+		return gateway.QueueCounts{}, nil
+	}
+	counts, err := g.Count(ctx, q.ID)
+	if err == nil && q.Former != 0 {
+		var left gateway.QueueCounts
+		left, err = m.formerCounts(ctx, q)
+		counts.Ready += left.Ready
+	}
+	return counts, err
+}
+
+// maxUnregistered is the maximum number of queues that one submission removes from the topology.
+const maxUnregistered = 1000
+
+// DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
+// with the given boot id. Each of the other queues was lost when the process that held it ended.
+func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
+	var gone []*topology.Queue
+	m.View(func(s *topology.State) {
+		if group := m.Layout.VolatileGroup(broker); s.QueuesIn(group) > 0 {
+			gone = slices.DeleteFunc(s.AllQueues(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
+		}
+	})
+	for part := range slices.Chunk(gone, maxUnregistered) {
+		ops := raftgroup.TakeOps()
+		for _, q := range part {
+			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
+		}
+		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
+		if _, err := m.commit(ctx, ops); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// HasMemoryQueues reports whether in-memory queues of a broker are registered.
+func (m *Store) HasMemoryQueues(broker string) (has bool) {
+	m.View(func(s *topology.State) { has = s.QueuesIn(m.Layout.VolatileGroup(broker)) > 0 })
+	return has
+}
+
+// autoDeleteTimeout is how long an auto-delete queue's last consumer waits for the queue's deletion.
+// The deletion waits for the queue's dead letters, which may take a long time.
+const autoDeleteTimeout = time.Second
+
+// maxAbandoned limits the number of deletions that keep running after autoDeleteTimeout.
+const maxAbandoned = 4096
+
+// LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
+// when the queue is deleted, or after autoDeleteTimeout.
+func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
+	then = sync.OnceFunc(then)
+	spawned := m.Spawn(func() {
+		defer then()
+		q := m.queueByID(id)
+		if q == nil || !q.AutoDelete {
+			return
+		}
+		ctx, cancel := context.WithCancel(m.Context)
+		defer cancel()
+		timeout := time.AfterFunc(autoDeleteTimeout, func() {
+			then()
+			if m.abandoned.Add(1) > maxAbandoned {
+				cancel()
+			}
+			context.AfterFunc(ctx, func() { m.abandoned.Add(-1) })
+		})
+		defer timeout.Stop()
+		var precondition *amqp.Error
+		_, err := m.deleteQueue(ctx, q, true, false)
+		if err != nil && m.Context.Err() == nil && !errors.As(err, &precondition) {
+			m.Logger.Warn("can't delete an auto-delete queue", "queue", q.Name, "vhost", q.Vhost, "err", err)
+		}
+	})
+	if !spawned {
+		then() // The broker is stopping, which deletes the queue anyway.
+	}
+}
+
+// Leads reports whether this broker leads q's group or holds q in memory. If so, this broker counts q
+// in its metrics.
+func (m *Store) Leads(q *topology.Queue) bool {
+	if q.Broker != "" {
+		return q.Broker == m.Layout.Self()
+	}
+	w := m.Gateways.Get(q.Group)
+	return w != nil && w.IsLocal()
+}
+
+// discard drops the contents of unregistered queues from the groups that this broker leads. It is
+// needed for queues that are deleted together with their vhost, connection or broker. After
+// DeleteQueue nothing is left to drop. The second argument lists the deleted vhosts.
+//
+// REQUIRES: the topology's write lock is held. So if the dead-letter worker misses a queue in the
+// topology and then asks the queue's group, the group already has the queue's last record.
+func (m *Store) discard(queues []*topology.Queue, vhosts []string) {
+	for _, q := range queues {
+		if m.Leads(q) {
+			m.Counters.QueuesDeleted.Add(1)
+		}
+		for _, id := range []entry.GroupID{q.Group, q.Next, q.Former} {
+			if g := m.Groups.Get(id); g != nil && id != entry.Topology {
+				g.Discard(q)
+			}
+		}
+	}
+	for _, vhost := range vhosts {
+		for _, g := range m.Groups.All() {
+			g.DiscardDeadLetters(vhost)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package metadata
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Reconcile makes a group's queues and the registry agree after a crash:
+//   - A queue that only the group has comes from an unfinished declare. The queue is removed if the
+//     set removable is nil or contains the queue. Otherwise the declare may still be running, so the
+//     queue is kept and added to the result set, left. The same applies to the remnant of a queue
+//     that is registered in another group.
+//   - A queue whose settings differ from its policies is updated.
+//   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
+//     recreated, empty.
+//
+// If the registry can't be brought up to date, Reconcile returns the set removable unchanged, so that
+// the caller can pass it to the next attempt.
+func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
+	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
+	var now time.Time
+	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
+		now = g.Loop().Now()
+		queues := g.State().Queues()
+		for _, id := range queues {
+			info, _ := g.State().Queue(id)
+			numbers[id], settings[id] = info.Number, info.Settings
+		}
+		return queues
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
+	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+	defer cancel()
+	if err := m.CatchUp(ctx); err != nil {
+		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
+	}
+	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]bool)
+	m.View(func(s *topology.State) {
+		for _, q := range s.AllQueues() {
+			switch g.ID() {
+			case q.Group:
+				registered[q.ID] = q
+			case q.Next, q.Former:
+				delete(numbers, q.ID)
+			default:
+				elsewhere[q.ID] = true
+			}
+		}
+	})
+	var outdated []*topology.Queue
+	for _, id := range there {
+		has := settings[id]
+		if q := registered[id]; q != nil && !reflect.DeepEqual(has.Configured(m.Settings(q)), has) {
+			outdated = append(outdated, q)
+		}
+	}
+	g.ApplyPolicies(outdated)
+	ops := raftgroup.TakeOps()
+	left = make(map[entry.QueueID]bool)
+	for _, id := range there {
+		switch {
+		case registered[id] != nil:
+			delete(registered, id)
+		case !has(numbers, id): // The queue is being relocated into or out of this group.
+		case elsewhere[id] && (removable == nil || removable[id]):
+			ops = queue.AppendAbandon(ops, id, numbers[id])
+			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())
+		case removable == nil || removable[id]:
+			ops = queue.AppendDelete(ops, id, false)
+			m.Logger.Info("removing a queue that was never registered", "id", id, "group", g.ID())
+		default:
+			left[id] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(registered)) {
+		q := registered[id]
+		ops = m.appendRecreate(ops, q, now)
+		m.Logger.Info("recreating a registered queue that its group lacks", "queue", q.Name, "vhost", q.Vhost, "group", g.ID())
+	}
+	if len(ops) == 0 {
+		return left, nil
+	}
+	_, err = m.Gateways.Get(g.ID()).SubmitAndWait(ctx, ops)
+	return left, err
+}
+
+// appendRecreate appends the op that recreates a registered queue in its group.
+func (m *Store) appendRecreate(ops []byte, q *topology.Queue, now time.Time) []byte {
+	if m.FormatLevel() < topology.LinkLevel {
+		return queue.AppendCreate(ops, q.ID, m.Settings(q))
+	}
+	return queue.AppendRecreate(ops, q.ID, m.Settings(q), now)
+}
+
+func has[K comparable, V any](m map[K]V, key K) bool {
+	_, ok := m[key]
+	return ok
+}
+
+// sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
+// group but not in the registry is therefore an orphan.
+const sweepInterval = 2 * gateway.CallTimeout
+
+// Sweep periodically reconciles the groups that this broker leads, until the broker stops.
+func (m *Store) Sweep() {
+	ticker := time.NewTicker(sweepInterval)
+	defer ticker.Stop()
+	unregistered := make(map[entry.GroupID]map[entry.QueueID]bool)
+	for {
+		select {
+		case <-ticker.C:
+		case <-m.Context.Done():
+			return
+		}
+		for id, g := range m.Groups.All() {
+			if led, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
+				delete(unregistered, id)
+				continue
+			}
+			if unregistered[id] == nil {
+				unregistered[id] = make(map[entry.QueueID]bool)
+			}
+			left, err := m.Reconcile(m.Context, g, unregistered[id])
+			if err != nil {
+				m.Logger.Debug("can't reconcile a group's queues with the registry", "group", id, "err", err)
+			}
+			unregistered[id] = left
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package metadata
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Config holds a Store's settings and its dependencies on the rest of the broker.
+type Config struct {
+	// LoopConfig is for the loop of the topology's group.
+	LoopConfig raftgroup.Config
+	Layout     *cluster.Layout
+	// Boot identifies this process. An in-memory queue does not outlive the process that created it.
+	Boot uint64
+	// AckQuorum is the ack quorum of queues that don't set their own.
+	AckQuorum string
+	// Defaults applies to the queues of the groups that this broker leads.
+	Defaults queueargs.Defaults
+	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
+	// no limit.
+	MaxTopology int64
+	// Gateways holds the gateway to every group. Groups holds this broker's copies of groups.
+	Gateways *base.Table[entry.GroupID, *gateway.Client]
+	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	Cluster  *cluster.Cluster
+	Counters *queuegroup.Counters
+	Observer Observer
+
+	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
+	// the broker is stopping.
+	Context context.Context
+	Spawn   func(func()) bool
+	Logger  *slog.Logger
+}
+
+// Observer receives the changes of the topology that concern the rest of the broker.
+type Observer interface {
+	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
+	// that any user or vhost may have been deleted.
+	OnDeleted(users, vhosts []string)
+	// OnPolicies is called on the topology's loop with the queues whose policies have changed.
+	OnPolicies([]*topology.Queue)
+	// OnRelocated is called with queues that have changed groups. It returns once this broker's
+	// clients have submitted all publishes that they routed to the old groups of these queues, or when ctx ends.
+	// The argument "relocations" is the value of Store.Relocations after the change.
+	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
+	// OnMembers is called on the topology's loop when the members change, before queues in new groups
+	// become visible. It must not read the topology.
+	OnMembers(*topology.Members)
+}
+
+// Store is this broker's replica of the topology and the operations on it.
+type Store struct {
+	Config
+	replica     replica
+	assignments assignments
+	alarm       memoryAlarm
+	logins      logins
+	remoteGuest atomic.Bool // see AdmitRemoteGuest
+	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
+	// client waits for them any more.
+	abandoned atomic.Int64
+	removals  removals
+	// Store.evenly is true from the time that groups are added until all groups have the same number
+	// of queues.
+	evenly atomic.Bool
+	// relocating is a semaphore that allows one call of RelocateQueues at a time.
+	relocating chan struct{}
+}
+
+// New returns a store with the given initial state. The caller must run the store's loop.
+func New(config Config, state *topology.State) *Store {
+	m := &Store{Config: config, relocating: make(chan struct{}, 1)}
+	m.open(state)
+	return m
+}

@@ -1,0 +1,47 @@
+package metadata
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// ForgetTransient deletes the non-durable exchanges and their bindings after a restart of the whole
+// cluster. It is called before clients are served. This broker announces PhaseServes only after the
+// deletion is committed, so exchanges that are declared after the announcement are kept.
+func (m *Store) ForgetTransient(ctx context.Context) error {
+	if m.Cluster.Alone() {
+		_, err := m.Change(ctx, topology.AppendDeleteTransient(raftgroup.TakeOps()))
+		return err
+	}
+	var index, restarts uint64
+	var has bool
+	m.View(func(s *topology.State) { index, restarts, has = s.Applied(), s.Restarts(), s.HasTransient() })
+	switch {
+	case !has:
+	case m.Cluster.AllRestarting(ctx, index):
+		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
+			return err
+		}
+		m.Logger.Info("all brokers had been stopped: exchanges that are not durable are gone")
+	default:
+		// Another broker may have deleted the exchanges at its own start. Catch up, so that local
+		// clients don't see them.
+		if err := m.CatchUp(ctx); err != nil {
+			return err
+		}
+	}
+	m.replica.started.Store(true)
+	m.Announce() // Other brokers may be waiting in AllRestarting.
+	return ctx.Err()
+}
+
+// phase returns the startup phase to announce to the other brokers.
+func (r *replica) phase() cluster.Phase {
+	if r.started.Load() {
+		return cluster.PhaseServes
+	}
+	return cluster.PhaseStarts
+}

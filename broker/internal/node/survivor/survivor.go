@@ -1,0 +1,206 @@
+// Package survivor starts a new cluster from the data of one stopped broker, after the old cluster
+// has permanently lost its majority. It implements the command "mirrormq recover".
+package survivor
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// Survivor is a stopped broker of a cluster that has permanently lost its majority. It can begin a
+// new cluster from its own data.
+type Survivor struct {
+	Broker string `json:"broker"`
+	// Cluster is the comma-separated list of the cluster's brokers. ID identifies the cluster.
+	Cluster string  `json:"cluster"`
+	ID      uint64  `json:"cluster_id"`
+	Groups  []Group `json:"groups"`
+
+	data     string
+	log      *log.Log
+	layout   *cluster.Layout
+	promises *cluster.Promises
+	topology *topology.State
+}
+
+// Group describes the survivor's copy of a group.
+type Group struct {
+	ID uint32 `json:"id"`
+	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. If there
+	// are several survivors, the copy with the latest entry is the most complete.
+	Has   bool   `json:"has_copy"`
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+	// Queues lists the group's queues as "NAME in VHOST".
+	Queues []string `json:"queues"`
+}
+
+// Open reads a stopped broker's data. The broker's name may be empty if it is stored in the data
+// directory. The directory stays locked until Close.
+func Open(data, name string) (*Survivor, error) {
+	found, err := log.Describe(filepath.Join(data, "log"))
+	if err != nil {
+		return nil, err
+	}
+	if found.Incarnation == 0 {
+		return nil, fmt.Errorf("%s: no broker has used this directory", data)
+	}
+	layout, err := cluster.ReadSurvivor(data, name, found.Incarnation, found.Group)
+	if err != nil {
+		return nil, err
+	}
+	s := &Survivor{data: data, layout: layout, Broker: layout.Self(), Cluster: strings.Join(layout.Names(), ","), ID: layout.Members().Cluster}
+	if s.promises, err = cluster.OpenPromises(data); err != nil {
+		return nil, err
+	}
+	if s.log, err = log.Open(filepath.Join(data, "log"), log.Options{}); err != nil {
+		return nil, err
+	}
+	if err := s.readGroups(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Close unlocks the directory. It is idempotent.
+func (s *Survivor) Close() error { return s.log.Close() }
+
+func (s *Survivor) readGroups() error {
+	state, _, err := lastState(s.log, entry.Topology, topology.New, topology.Restore, func(t *topology.State, index uint64, payload []byte) error {
+		return t.Apply(index, payload, new(topology.Effects))
+	})
+	if err != nil {
+		return err
+	}
+	s.topology = state
+	if m := state.Members(); m != nil { // After a crash or a broker's removal, the members in the data directory may be stale.
+		s.layout.Update(m)
+		if !slices.Contains(s.layout.Names(), s.Broker) {
+			return fmt.Errorf("%s was removed from its cluster", s.Broker)
+		}
+		s.Cluster, s.ID = strings.Join(s.layout.Names(), ","), s.layout.Members().Cluster
+	}
+	for id := range s.layout.Groups() + 1 {
+		g := Group{ID: uint32(id), Queues: []string{}}
+		if _, last, ok := s.log.Bounds(entry.GroupID(id)); ok && last.Index > 0 {
+			g.Has, g.Term, g.Index = true, last.Term, last.Index
+		}
+		s.Groups = append(s.Groups, g)
+	}
+	for _, q := range state.AllQueues() {
+		if int(q.Group) < len(s.Groups) {
+			g := &s.Groups[q.Group]
+			g.Queues = append(g.Queues, q.Name+" in "+q.Vhost)
+		}
+	}
+	return nil
+}
+
+// lastState returns a group's state after applying all entries in the log, committed or not.
+func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error), apply func(T, uint64, []byte) error) (state T, last entry.Position, err error) {
+	state, from, err := raftgroup.Restore(l, g, fresh, read)
+	if err != nil {
+		return state, last, err
+	}
+	_, last, _ = l.Bounds(g)
+	if last.Index <= from.At.Index {
+		return state, from.At, nil
+	}
+	err = l.ReadRange(g, from.At.Index+1, last.Index, func(e log.Entry) error {
+		payload := e.Payload
+		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
+			payload = nil
+		}
+		return apply(state, e.Index, payload)
+	})
+	return state, last, err
+}
+
+// Begin turns the survivor into a new cluster of one broker, which others can join. The argument is
+// the survivor's address for other brokers; "" keeps the old address. If Begin is interrupted, it
+// must be called again before the broker starts.
+func (s *Survivor) Begin(backbone string) error {
+	members, err := s.layout.Survivor(backbone)
+	if err != nil {
+		return err
+	}
+	// Save the new members first, so that the old brokers can't reach this broker even if a later step
+	// fails.
+	if err := cluster.KeepSurvivor(s.data, members); err != nil {
+		return err
+	}
+	for id := len(members.Groups) - 1; id > 0; id-- {
+		if err := s.takeOverGroup(entry.GroupID(id)); err != nil {
+			return fmt.Errorf("group %d: %w", id, err)
+		}
+	}
+	if err := s.promises.Void(); err != nil {
+		return err
+	}
+	s.topology.Survive(members)
+	_, last, _ := s.log.Bounds(entry.Topology)
+	if err := s.writeCheckpoint(entry.Topology, last, s.topology.Checkpoint); err != nil {
+		return fmt.Errorf("the topology: %w", err)
+	}
+	return errors.Join(cluster.EndRecovery(s.data), s.Close())
+}
+
+// takeOverGroup makes the local copy the only voter of a queue group. If there is no local copy, it
+// recreates the group's queues without messages.
+func (s *Survivor) takeOverGroup(id entry.GroupID) error {
+	apply := func(m *queue.Machine, index uint64, payload []byte) error {
+		return m.Apply(index, payload, new(queue.Effects))
+	}
+	state, last, err := lastState(s.log, id, queue.NewMachine, queue.Restore, apply)
+	if err != nil {
+		return err
+	}
+	if last.Index == 0 {
+		var ops []byte
+		for _, q := range s.topology.AllQueues() {
+			if q.Group == id {
+				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q, s.topology.FormatLevel()))
+			}
+		}
+		// If this broker has deleted an earlier copy of the group, it remembers that copy's last position.
+		// The new log starts there. Otherwise raft would wait until the log reaches that position.
+		last = s.promises.Of(id)
+		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
+		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
+			return err
+		}
+	}
+	return s.writeCheckpoint(id, last, state.Checkpoint)
+}
+
+func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state func(io.Writer) error) error {
+	return s.log.Checkpoint(id, at, raftgroup.WithMembers(replicate.Members{Voters: []uint64{s.layout.ID()}}, state))
+}
+
+// Lacks returns the groups in which another survivor of the same cluster is ahead of s.
+func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
+	if other.ID != s.ID || other.Cluster != s.Cluster || len(other.Groups) != len(s.Groups) {
+		return nil, fmt.Errorf("%s belongs to another cluster, or knows different members or groups: %s", other.Broker, other.Cluster)
+	}
+	for i, g := range s.Groups {
+		o := other.Groups[i]
+		if (entry.Position{Term: g.Term, Index: g.Index}).Compare(entry.Position{Term: o.Term, Index: o.Index}) < 0 {
+			groups = append(groups, g.ID)
+		}
+	}
+	return slices.Clip(groups), nil
+}

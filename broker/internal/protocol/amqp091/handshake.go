@@ -1,0 +1,360 @@
+package amqp091
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"runtime"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	// MinFrameMax is the lowest frame_max that AMQP allows (section 4.2.3).
+	MinFrameMax = 4096
+	// handshakeFrameMax bounds frames until frame_max is negotiated. Every peer must accept frames of
+	// this size.
+	handshakeFrameMax = MinFrameMax
+)
+
+// errNoLogin is returned when a client leaves after connection.start. The command line does that to
+// learn the broker's ports.
+var errNoLogin = errors.New("the client left without a login")
+
+// session holds the parameters negotiated in the handshake.
+type session struct {
+	user, vhost string
+	mechanism   string
+	properties  amqp.Table // the client's properties
+	channelMax  uint16
+	frameMax    uint32
+	heartbeat   time.Duration
+	tls         *tls.ConnectionState // nil without TLS
+	can         capabilities
+}
+
+// capabilities lists the optional parts of the protocol that a client understands.
+type capabilities struct {
+	blocked      bool // connection.blocked
+	cancelNotify bool // basic.cancel from the broker (consumer_cancel_notify)
+	authFailure  bool // connection.close after a refused login (authentication_failure_close)
+	link         bool // the client is a link: see entry.LinkProperty
+	bridge       bool // the client is a migration of this broker: see bridged.go
+}
+
+func clientCapabilities(properties amqp.Table) capabilities {
+	table, _ := properties["capabilities"].(amqp.Table)
+	is := func(name string) bool {
+		yes, _ := table[name].(bool)
+		return yes
+	}
+	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close"), properties[entry.LinkProperty] == true, false}
+}
+
+// clientName returns the client's connection name or product, for the log.
+func (s *session) clientName() string {
+	for _, key := range []string{"connection_name", "product"} {
+		if name, ok := s.properties[key].(string); ok {
+			return name
+		}
+	}
+	return ""
+}
+
+// givenName returns the name that the client gave the connection, or "".
+func (s *session) givenName() string {
+	name, _ := s.properties["connection_name"].(string)
+	return name
+}
+
+// clusterNodesKey is the server property that lists the client URLs of the cluster's brokers,
+// without user and vhost: strings such as "amqp://10.0.0.7:5672". RabbitMQ has no such property,
+// and RabbitMQ's client libraries ignore it.
+const clusterNodesKey = "cluster_nodes"
+
+// compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
+const compatibleVersion = "3.13.7"
+
+// serverProperties returns the properties sent in connection.start.
+func serverProperties(c Config) amqp.Table {
+	ports := amqp.Table{}
+	for scheme, port := range c.Ports {
+		ports[scheme] = int32(port)
+	}
+	return amqp.Table{
+		apitypes.PortsProperty: ports,
+		"capabilities": amqp.Table{
+			"publisher_confirms":           true,
+			"exchange_exchange_bindings":   true,
+			"basic.nack":                   true,
+			"consumer_cancel_notify":       true,
+			"connection.blocked":           true,
+			"consumer_priorities":          true,
+			"authentication_failure_close": true,
+			"per_consumer_qos":             true,
+			"direct_reply_to":              true,
+		},
+		// Clients choose their behaviour by product and version. For example, if the product is not
+		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
+		"product":          "RabbitMQ",
+		"version":          compatibleVersion,
+		"broker":           "MirrorMQ",
+		"mirrormq_version": c.Version,
+		"platform":         runtime.Version(),
+		"copyright":        "MirrorMQ contributors",
+		"information":      "Licensed under the Apache License 2.0",
+	}
+}
+
+// propertiesFor returns the server properties for a client at an address.
+func (s *Server) propertiesFor(client net.Addr) amqp.Table {
+	properties := maps.Clone(s.properties)
+	s.metadata.View(func(state *topology.State) {
+		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
+		if members := state.Members(); members != nil {
+			properties[entry.ClusterIDProperty] = fmt.Sprintf("%016x", members.Cluster)
+		}
+		// Below LinkLevel, a queue's arrival in a new group is not recorded, so a link's retry could be lost: see appendProducer.
+		if state.FormatLevel() >= topology.LinkLevel {
+			capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
+			capabilities[entry.LinkProducerCapability] = true
+			if s.identifies(state) {
+				capabilities[entry.IdentityCapability] = true
+			}
+			if state.FormatLevel() >= topology.ReleaseLevel {
+				capabilities[entry.LinkReturnsCapability] = true
+			}
+			properties["capabilities"] = capabilities
+		}
+	})
+	if nodes := s.config.Cluster.ClientAddresses(client); len(nodes) > 0 {
+		properties[clusterNodesKey] = nodes
+	}
+	return properties
+}
+
+// handshake runs the connection from the protocol header until connection.open-ok. During the
+// handshake only the calling goroutine uses the socket. On an error, handshake sends the client the
+// same reply as RabbitMQ would.
+func (c *connection) handshake(ctx context.Context) error {
+	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
+	if secure, ok := c.socket.(*tls.Conn); ok {
+		if err := secure.HandshakeContext(ctx); err != nil {
+			return fmt.Errorf("tls: %w", err)
+		}
+		state := secure.ConnectionState()
+		c.session.tls = &state
+	}
+	if err := c.reader.ProtocolHeader(); err != nil {
+		if errors.Is(err, amqp.ErrProtocolHeader) {
+			c.socket.Write([]byte(amqp.ProtocolHeader))
+			c.awaitClose()
+		}
+		return err
+	}
+	if err := c.authenticate(ctx); err != nil {
+		return err
+	}
+	if err := c.tune(); err != nil {
+		return err
+	}
+	if err := c.connectionOpen(); err != nil {
+		return err
+	}
+	err := c.socket.SetDeadline(time.Time{})
+	if err != nil { // Another goroutine has just closed the socket.
+		c.unlist()
+	}
+	return err
+}
+
+// writeMethod writes a method on channel 0.
+func (c *connection) writeMethod(m amqp.Method) error {
+	frame := amqp.AppendMethod(nil, 0, m)
+	c.sent.Add(uint64(len(frame)))
+	_, err := c.socket.Write(frame)
+	return err
+}
+
+// readMethod reads the next method on channel 0 into m. The method must be of m's type.
+func (c *connection) readMethod(m amqp.Method) error {
+	for {
+		frame, err := c.reader.Next()
+		if err != nil {
+			return err
+		}
+		if frame.Type == amqp.FrameHeartbeat {
+			continue
+		}
+		id, arguments, err := amqp.CutMethod(frame.Payload)
+		if err != nil {
+			return err
+		}
+		if frame.Type != amqp.FrameMethod || frame.Channel != 0 || id != m.ID() {
+			return fmt.Errorf("expected %v, got frame type %d on channel %d, method %v", m.ID(), frame.Type, frame.Channel, id)
+		}
+		return m.Parse(arguments)
+	}
+}
+
+// refuse closes the connection with e and returns e.
+func (c *connection) refuse(e *amqp.Error) error {
+	if err := c.writeMethod(e.ConnectionClose()); err != nil {
+		return e
+	}
+	c.awaitClose()
+	return e
+}
+
+// awaitClose waits at most closeTimeout for the client to close the socket. If the broker closed a
+// socket with unread input, TCP would reset the connection, and the client might lose the broker's
+// last frames.
+func (c *connection) awaitClose() {
+	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
+	if tcp, ok := c.socket.(*net.TCPConn); ok {
+		tcp.CloseWrite()
+	}
+	var sink [512]byte
+	for total := 0; total < handshakeFrameMax; {
+		n, err := c.socket.Read(sink[:])
+		if err != nil {
+			return
+		}
+		total += n
+	}
+}
+
+// authenticate sends connection.start and checks the credentials of start-ok.
+func (c *connection) authenticate(ctx context.Context) error {
+	start := &amqp.ConnectionStart{
+		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.RemoteAddr()),
+		Mechanisms: mechanisms, Locales: "en_US",
+	}
+	if err := c.writeMethod(start); err != nil {
+		return err
+	}
+	var ok amqp.ConnectionStartOk
+	if err := c.readMethod(&ok); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return errNoLogin
+	} else if err != nil {
+		return err
+	}
+	s := &c.session
+	s.properties, s.mechanism, s.can = ok.ClientProperties, ok.Mechanism, clientCapabilities(ok.ClientProperties)
+	s.can.bridge = c.isLocalLink() && ok.ClientProperties[entry.BridgeProperty] == true
+	user, password, known, err := credentials(ok.Mechanism, ok.Response)
+	switch {
+	case !known:
+		return fmt.Errorf("unknown authentication mechanism %q", ok.Mechanism)
+	case err != nil:
+		return fmt.Errorf("%s: %w", ok.Mechanism, err)
+	}
+	err = c.admit(ctx, user, password)
+	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
+	if err != nil {
+		// Clients give up after a 403, but reconnect if the socket is just closed. So send no 403 if the
+		// broker could not check the login.
+		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {
+			c.refuse(amqp.AccessRefused("Login was refused using authentication mechanism %s. For details see the broker logfile.", ok.Mechanism).OnConnection())
+		}
+		return fmt.Errorf("user %q: %w", user, err)
+	}
+	s.user, c.user = user, user
+	return nil
+}
+
+// admit authenticates the user, unless the HTTP API has already done so.
+func (c *connection) admit(ctx context.Context, user, password string) error {
+	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == user {
+		return nil
+	}
+	return c.server.metadata.Authenticate(ctx, user, password, c.socket.RemoteAddr())
+}
+
+// tune negotiates the limits of the connection.
+func (c *connection) tune() error {
+	config := c.server.config
+	offer := &amqp.ConnectionTune{
+		ChannelMax: config.ChannelMax, FrameMax: config.FrameMax,
+		Heartbeat: uint16(config.Heartbeat / time.Second),
+	}
+	if err := c.writeMethod(offer); err != nil {
+		return err
+	}
+	var ok amqp.ConnectionTuneOk
+	if err := c.readMethod(&ok); err != nil {
+		return err
+	}
+	var refusal *amqp.Error
+	c.session.channelMax, c.session.frameMax, refusal = negotiate(offer, &ok)
+	if refusal != nil {
+		return c.refuse(refusal)
+	}
+	c.session.heartbeat = time.Duration(ok.Heartbeat) * time.Second
+	c.frameMax = c.session.frameMax
+	c.reader.SetMaxFrame(c.frameMax)
+	return nil
+}
+
+// negotiate returns the limits that both sides must obey. A value of 0 from the client means that
+// the client has no limit of its own.
+func negotiate(offer *amqp.ConnectionTune, ok *amqp.ConnectionTuneOk) (channelMax uint16, frameMax uint32, refusal *amqp.Error) {
+	channelMax, frameMax = cmp.Or(ok.ChannelMax, offer.ChannelMax), cmp.Or(ok.FrameMax, offer.FrameMax)
+	const refused = "negotiated %s = %d is %s than the %s allowed value (%d)"
+	switch {
+	case channelMax > offer.ChannelMax:
+		refusal = amqp.NotAllowed(refused, "channel_max", channelMax, "higher", "maximum", offer.ChannelMax)
+	case frameMax > offer.FrameMax:
+		refusal = amqp.NotAllowed(refused, "frame_max", frameMax, "higher", "maximum", offer.FrameMax)
+	case frameMax < MinFrameMax:
+		refusal = amqp.NotAllowed(refused, "frame_max", frameMax, "lower", "minimum", MinFrameMax)
+	}
+	return channelMax, frameMax, refusal
+}
+
+// connectionOpen checks the vhost and adds the connection to the server's open connections.
+func (c *connection) connectionOpen() error {
+	var open amqp.ConnectionOpen
+	if err := c.readMethod(&open); err != nil {
+		return err
+	}
+	s := &c.session
+	s.vhost = open.VirtualHost
+	var refusal *amqp.Error
+	c.server.metadata.View(func(state *topology.State) { refusal = state.CheckVhost(s.user, s.vhost) })
+	if refusal != nil {
+		return c.refuse(refusal.At(amqp.IDConnectionOpen))
+	}
+	c.vhost = s.vhost
+	if refusal := c.countConnection(); refusal != nil {
+		return c.refuse(refusal.At(amqp.IDConnectionOpen))
+	}
+	// Add the connection before sending open-ok, so that a client finds its own connection in the list.
+	if refusal := c.server.connections.add(c); refusal != nil {
+		c.uncountConnection()
+		return c.refuse(refusal.At(amqp.IDConnectionOpen))
+	}
+	// The user or the vhost may have been deleted since the first check, so check again. Any later
+	// deletion is handled by CloseOrphans, which can now find the connection.
+	c.server.metadata.View(func(state *topology.State) { refusal = state.CheckVhost(s.user, s.vhost) })
+	if refusal != nil {
+		c.unlist()
+		return c.refuse(refusal.At(amqp.IDConnectionOpen))
+	}
+	c.server.config.Sockets.Keep(c.socket)
+	if err := c.writeMethod(&amqp.ConnectionOpenOk{}); err != nil {
+		c.unlist()
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,28 @@
+package amqp091
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Regression test: liveness was measured in frames instead of bytes, so a client on a slow link was
+// disconnected while it sent a large frame.
+func TestClientThatSendsALargeFrameSlowlyIsAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := pipeClient(t, newTestServer(withQueue(t, "q"), silentGroup{}), 2)
+		publish := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})
+		publish = amqp.AppendContent(publish, 1, 131072, []byte{0, 0}, make([]byte, 100))
+		for i := range publish {
+			<-time.After(time.Second)
+			c.write(t, publish[i:i+1])
+		}
+		silent := time.Now()
+		<-c.served
+		if after := time.Since(silent); after < 4*time.Second || after > 6*time.Second {
+			t.Errorf("a silent client was cut off after %v, want 4s to 6s", after)
+		}
+	})
+}

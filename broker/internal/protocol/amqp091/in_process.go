@@ -1,0 +1,51 @@
+package amqp091
+
+import (
+	"context"
+	"log/slog"
+	"net"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Connect opens an in-process connection for a client of the HTTP API. The API has already
+// authenticated the user, so no password is checked.
+func (s *Server) Connect(client net.Addr, user string) net.Conn {
+	ours, theirs := net.Pipe()
+	s.start(context.Background(), inProcessConn{theirs, client, user})
+	return ours
+}
+
+// inProcessConn is the server's end of an in-process connection.
+type inProcessConn struct {
+	net.Conn
+	client net.Addr
+	user   string // "" if the caller is not logged in as a user; such a caller has no access
+}
+
+// RemoteAddr implements net.Conn.
+func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
+
+// isInProcess reports whether the connection belongs to the HTTP API. Such connections are exempt from
+// limits, so that limits can't lock out the operator.
+func (c *connection) isInProcess() bool {
+	_, is := c.socket.(inProcessConn)
+	return is
+}
+
+// isLocalLink reports whether the connection belongs to a link that runs on this broker.
+func (c *connection) isLocalLink() bool {
+	return c.isInProcess() && c.socket.RemoteAddr().Network() == entry.LinkNetwork
+}
+
+// quietHandler logs records below Warn only if debug logging is on. It is used for the local ends of
+// links, because a failing link reconnects every few seconds. The link logs its own error, once.
+type quietHandler struct{ slog.Handler }
+
+// Enabled implements slog.Handler.
+func (h quietHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	if level < slog.LevelWarn {
+		level = slog.LevelDebug
+	}
+	return h.Handler.Enabled(ctx, level)
+}

@@ -1,0 +1,13 @@
+//go:build !linux
+
+package amqp091
+
+import "net"
+
+// hungUp works only on Linux. Elsewhere a stalled connection notices a hangup when a write fails.
+func hungUp(net.Conn) bool { return false }
+
+// inspect works only on Linux. Elsewhere the client of a stalled connection counts as alive.
+func inspect(net.Conn) socketState { return socketState{} }
+
+func hangUp(socket net.Conn) { socket.Close() }

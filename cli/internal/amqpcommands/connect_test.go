@@ -1,0 +1,15 @@
+package amqpcommands
+
+import (
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+func TestAConnectionLimitIsNotReportedAsAWrongVhost(t *testing.T) {
+	reply := &amqp.Error{Code: amqp.NotAllowed, Reason: "access to vhost '/' refused for user 'guest': connection limit (1) is reached"}
+	if err := dialError("here:5672", amqp.URI{Vhost: "/"}, reply); !strings.Contains(err.Error(), "refused another connection") {
+		t.Errorf("got %v, want an error about the connection limit", err)
+	}
+}

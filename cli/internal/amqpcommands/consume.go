@@ -1,0 +1,240 @@
+package amqpcommands
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/argflags"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
+)
+
+// settleFlags returns the flags that choose how a printed message is settled.
+func settleFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "ack", Usage: "acknowledge printed messages, which removes them from the queue (the default)"},
+		&cli.BoolFlag{Name: "requeue", Usage: "keep the messages: requeue all of them at the end"},
+		&cli.BoolFlag{Name: "no-ack", Usage: "let the broker forget messages as it sends them; faster, unsafe"},
+	}
+}
+
+func settleMode(c *cli.Context) (requeue, noAck bool, err error) {
+	requeue, noAck = c.Bool("requeue"), c.Bool("no-ack")
+	if requeue && noAck || c.Bool("ack") && (requeue || noAck) {
+		return false, false, exit.Usagef("choose one of --ack, --requeue and --no-ack")
+	}
+	return requeue, noAck, nil
+}
+
+// ConsumeCommand returns the command "consume".
+func ConsumeCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "consume",
+		Usage:     "print a queue's messages and acknowledge them",
+		ArgsUsage: "QUEUE",
+		Description: `Ends when the queue is empty. With --count it waits for N messages, and with
+--follow it runs until interrupted. A message is acknowledged once it has been
+written to standard output. Messages that were not printed are requeued.
+
+If the broker is lost, the command reconnects to another broker of --url. It prints
+no duplicates if the publisher numbers its messages, as publish and the Go SDK do.
+--count overrides --no-ack, so that at most N messages leave the queue.
+
+Examples:
+   mirrormq consume orders
+   mirrormq consume orders --follow | while read -r order; do echo "$order"; done
+   mirrormq consume orders --count 10 --timeout 5s --output json
+   mirrormq consume orders --requeue          (print the messages, but keep them)
+   mirrormq consume blobs --count 1 --output raw > blob.bin`,
+		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
+			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for more messages until interrupted"},
+			&cli.IntFlag{Name: "prefetch", Aliases: []string{"p"}, Value: 200, Usage: "at most `N` messages in flight; 0 means no limit"},
+			&cli.BoolFlag{Name: "exclusive", Usage: "be the queue's only consumer"},
+			&cli.DurationFlag{Name: "timeout", Usage: "give up after `TIME` without a message"},
+			&cli.StringSliceFlag{Name: "arg", Usage: "consumer argument `NAME=TEXT` or NAME:=JSON, repeatable"},
+			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print no summary"},
+		})...),
+		Action: consume,
+	}
+}
+
+// consumer prints deliveries and settles them.
+type consumer struct {
+	client   *client.Client
+	printer  *printer
+	queue    string
+	count    int64 // 0 means no limit
+	follow   bool
+	requeue  bool
+	noAck    bool
+	timeout  time.Duration
+	received atomic.Int64
+	printed  printedMessages
+	started  time.Time
+	lastAt   time.Time // when the last message came
+}
+
+func consume(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "a queue")
+	if err != nil {
+		return err
+	}
+	k := &consumer{queue: args[0], count: int64(c.Int("count")), follow: c.Bool("follow"), timeout: c.Duration("timeout")}
+	if c.IsSet("count") && k.count < 1 {
+		return exit.Usagef("--count %d: must be at least 1", k.count)
+	}
+	if k.timeout < 0 {
+		return exit.Usagef("--timeout %v: must not be negative", k.timeout)
+	}
+	prefetch := c.Int("prefetch")
+	if prefetch < 0 || prefetch > 65535 {
+		return exit.Usagef("--prefetch %d: must be from 0 to 65535", prefetch)
+	}
+	if k.requeue, k.noAck, err = settleMode(c); err != nil {
+		return err
+	}
+	if k.printer, err = newPrinter(c); err != nil {
+		return err
+	}
+	arguments, err := argflags.ParseTable("arg", c.StringSlice("arg"))
+	if err != nil {
+		return err
+	}
+	if k.requeue {
+		prefetch = 0 // All messages stay unacknowledged until the end.
+	}
+	if k.count > 0 {
+		k.noAck = false // Without acks, the broker would send and delete more than --count messages.
+	}
+	if k.count > 0 && (prefetch == 0 || k.count < int64(prefetch)) {
+		prefetch = int(min(k.count, 65535))
+		if k.requeue && k.count > 65535 {
+			prefetch = 0
+		}
+	}
+	return withClient(c, client.Consuming, func(connected *client.Client) error {
+		k.client = connected
+		k.started = time.Now()
+		bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("quiet") && isFile(c.App.Writer), ui.MessagesLine(k.count, &k.received))
+		err := k.run(c.Context, prefetch, c.Bool("exclusive"), arguments)
+		bar.Stop()
+		if !c.Bool("quiet") && (err == nil || k.received.Load() > 0) {
+			_, _ = fmt.Fprintln(c.App.ErrWriter, k.summary())
+		}
+		return err
+	})
+}
+
+// isFile reports whether w is a regular file. Other output, such as a pipe, may end up on the
+// terminal, where it would mix with the progress line.
+func isFile(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular()
+}
+
+// errLate is the cause of the cancellation when no message arrives within --timeout.
+var errLate = errors.New("no message in time")
+
+// run prints messages. It returns nil after Ctrl-C, after as many messages as --count asks for, or
+// when the queue is empty.
+func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, arguments client.Headers) error {
+	config := client.ConsumerConfig{
+		Name: "mirrormq-consume", Prefetch: prefetch, Exclusive: exclusive, NoAck: k.noAck, Arguments: arguments,
+		UntilEmpty: !k.follow && k.count == 0,
+	}
+	if prefetch == 0 {
+		config.Prefetch = -1
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if k.timeout > 0 {
+		late := time.AfterFunc(k.timeout, func() { cancel(errLate) })
+		defer late.Stop()
+		err := k.loop(ctx, config, func() { late.Reset(k.timeout) })
+		if err == nil && context.Cause(ctx) == errLate && !k.follow {
+			return exit.Errorf(exit.Timeout, "", "no message for %v; %s received", k.timeout, ui.Plural(k.received.Load(), "message"))
+		}
+		return err
+	}
+	return k.loop(ctx, config, func() {})
+}
+
+// loop prints messages and acknowledges each once it is printed. Unacknowledged messages are
+// requeued when the loop ends, so --requeue only has to skip the acks.
+func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came func()) error {
+	for d, err := range k.client.Deliveries(ctx, k.queue, config) {
+		if err != nil {
+			return err
+		}
+		came()
+		if err := k.take(d); errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrClosed) {
+			return nil // The reader, such as head(1), has closed the pipe. Unprinted messages are requeued.
+		} else if err != nil {
+			return err
+		}
+		if k.count > 0 && k.received.Load() >= k.count {
+			return nil
+		}
+	}
+	return nil
+}
+
+// take prints a message and then acknowledges it.
+func (k *consumer) take(d *client.Delivery) error {
+	if k.printed.has(d) {
+		return acknowledge(d)
+	}
+	if err := k.printer.delivery(d); err != nil {
+		return err
+	}
+	if err := k.printer.flush(); err != nil {
+		return err
+	}
+	k.received.Add(1)
+	k.lastAt = time.Now()
+	if k.requeue {
+		return nil
+	}
+	k.printed.add(d)
+	return acknowledge(d)
+}
+
+func acknowledge(d *client.Delivery) error {
+	if err := d.Ack(); err != nil && !errors.Is(err, client.ErrStale) {
+		return err // ErrStale is harmless: the message is redelivered.
+	}
+	return nil
+}
+
+// summary describes the run. The reported duration excludes the wait after the last message.
+func (k *consumer) summary() string {
+	took := k.lastAt.Sub(k.started)
+	verb := "acknowledged"
+	switch {
+	case k.requeue:
+		verb = "put back"
+	case k.noAck:
+		verb = "received"
+	}
+	text := fmt.Sprintf("%s %s", ui.Plural(k.received.Load(), "message"), verb)
+	if k.received.Load() > 1 {
+		text += fmt.Sprintf(" in %v (%s)", took.Round(time.Millisecond), ui.PerSecond(k.received.Load(), took))
+	}
+	return text
+}

@@ -1,0 +1,325 @@
+package amqpcommands
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/argflags"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+)
+
+func argFlag(of string) cli.Flag {
+	return &cli.StringSliceFlag{Name: "arg", Usage: of + " argument `NAME=TEXT` or NAME:=JSON, repeatable"}
+}
+
+// declareFlags returns all flags of a command that declares a queue or an exchange.
+func declareFlags(of argflags.Target, own ...cli.Flag) []cli.Flag {
+	return amqpFlags(slices.Concat(own, of.Flags(), []cli.Flag{jsonFlag()})...)
+}
+
+// DeclareCommand returns the command "declare".
+func DeclareCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "declare",
+		Usage: "create a queue or an exchange",
+		Subcommands: []*cli.Command{{
+			Name: "queue", Usage: "create a queue, or check that it has these properties", ArgsUsage: "NAME",
+			Description: `Examples:
+   mirrormq queue declare orders
+   mirrormq queue declare orders --ttl 1m --dead-letter dlx --max-length 10000
+   mirrormq queue declare orders --type quorum --ack-quorum all
+   mirrormq queue declare mails --retry all --retry-min 10s --retry-max 5m
+   mirrormq queue declare payments --deduplicate --cache-ttl 1h
+   mirrormq queue declare recent --max-length-bytes 1GiB --expires 7d
+   mirrormq queue declare orders --passive        (only check that it exists)`,
+			Flags: declareFlags(argflags.Queue,
+				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
+				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
+				&cli.BoolFlag{Name: "passive", Usage: "don't create the queue; exit with code 4 if it is missing"},
+			),
+			Action: declareQueue,
+		}, {
+			Name: "exchange", Usage: "create an exchange, or check that it has these properties", ArgsUsage: "NAME",
+			Description: `Examples:
+   mirrormq exchange declare logs --type topic
+   mirrormq exchange declare shards --type x-consistent-hash --hash-header customer
+   mirrormq exchange declare orders --type direct --alternate unrouted`,
+			Flags: declareFlags(argflags.Exchange,
+				&cli.StringFlag{Name: "type", Value: "direct", Usage: "`TYPE`: direct, fanout, topic, headers, x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history, x-delayed-message, x-message-deduplication"},
+				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
+				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
+				&cli.BoolFlag{Name: "internal", Usage: "the exchange gets messages only through bindings, not from publishers"},
+				&cli.BoolFlag{Name: "passive", Usage: "don't create the exchange; exit with code 4 if it is missing"},
+			),
+			Action: declareExchange,
+		}},
+	}
+}
+
+func declareQueue(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "a queue's name")
+	if err != nil {
+		return err
+	}
+	table, err := argflags.Queue.Read(c)
+	if err != nil {
+		return err
+	}
+	return withSession(c, func(s *session) error {
+		declare := s.QueueDeclare
+		if c.Bool("passive") {
+			declare = s.QueueDeclarePassive
+		}
+		q, err := declare(args[0], !c.Bool("transient"), c.Bool("auto-delete"), false, false, table)
+		if err != nil {
+			return withPolicyHint(err, args[0], table)
+		}
+		if args[0] == "" && !c.Bool("json") { // Print the name that the broker generated.
+			_, err := fmt.Fprintln(ui.Escaping(c.App.Writer), q.Name)
+			return err
+		}
+		ui.WarnOfBlanks(c, args[0])
+		return ui.Report(c, queueResult{q.Name, s.vhost, q.Messages, q.Consumers},
+			"queue %q: %s, %s", q.Name, ui.Plural(q.Messages, "message"), ui.Plural(q.Consumers, "consumer"))
+	})
+}
+
+// withPolicyHint points to "policy set" if an existing queue lacks a wanted argument that a policy can set.
+func withPolicyHint(err error, queue string, wanted amqp.Table) error {
+	f := exit.Classify(err)
+	for name := range wanted {
+		if a := catalogue.Named(name); a != nil && a.PolicyKey != "" && strings.Contains(f.Error(), "inequivalent arg '"+name+"'") {
+			pattern := ui.ShellWord("^" + regexp.QuoteMeta(queue) + "$")
+			f.Hint = "a declaration can't change a queue; give these flags to: mirrormq policy set NAME " + pattern
+			return f
+		}
+	}
+	return err
+}
+
+func declareExchange(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "an exchange's name")
+	if err != nil {
+		return err
+	}
+	table, err := argflags.Exchange.Read(c)
+	if err != nil {
+		return err
+	}
+	return withSession(c, func(s *session) error {
+		declare := s.ExchangeDeclare
+		if c.Bool("passive") {
+			declare = s.ExchangeDeclarePassive
+		}
+		kind := c.String("type")
+		if err := declare(args[0], kind, !c.Bool("transient"), c.Bool("auto-delete"), c.Bool("internal"), false, table); err != nil {
+			return err
+		}
+		ui.WarnOfBlanks(c, args[0])
+		return ui.Report(c, exchangeResult{args[0], s.vhost, kind}, "exchange %q (%s)", args[0], kind)
+	})
+}
+
+func bindFlags() []cli.Flag {
+	return amqpFlags(
+		&cli.StringFlag{Name: "routing-key", Aliases: []string{"k"}, Usage: "bind with the routing `KEY`, or with a pattern for a topic exchange"},
+		&cli.BoolFlag{Name: "to-exchange", Usage: "the destination is an exchange"},
+		argFlag("binding"), jsonFlag(),
+	)
+}
+
+// BindCommand returns the command "bind".
+func BindCommand() *cli.Command {
+	return &cli.Command{
+		Name: "bind", Usage: "route messages from an exchange to a queue or another exchange", ArgsUsage: "EXCHANGE DESTINATION",
+		Description: `Examples:
+   mirrormq bind logs errors --routing-key '*.error'
+   mirrormq bind amq.headers big --arg x-match=all --arg size:=5
+   mirrormq bind logs archive --to-exchange --routing-key '#'`,
+		Flags: bindFlags(),
+		Action: func(c *cli.Context) error {
+			return bind(c, "bound to", (*amqp.Channel).ExchangeBind, (*amqp.Channel).QueueBind)
+		},
+	}
+}
+
+// UnbindCommand returns the command "unbind".
+func UnbindCommand() *cli.Command {
+	return &cli.Command{
+		Name: "unbind", Usage: "remove a binding", ArgsUsage: "EXCHANGE DESTINATION",
+		Description: `The routing key and arguments must match the binding. The command also succeeds if
+the binding does not exist.
+
+Examples:
+   mirrormq unbind logs errors --routing-key '*.error'`,
+		Flags: bindFlags(),
+		Action: func(c *cli.Context) error {
+			return bind(c, "unbound from", (*amqp.Channel).ExchangeUnbind,
+				func(ch *amqp.Channel, queue, key, exchange string, _ bool, t amqp.Table) error {
+					return ch.QueueUnbind(queue, key, exchange, t)
+				})
+		},
+	}
+}
+
+type bindFunc func(ch *amqp.Channel, destination, key, source string, noWait bool, t amqp.Table) error
+
+func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
+	args, err := cmdline.Positional(c, "an exchange", "a queue (or, with --to-exchange, an exchange)")
+	if err != nil {
+		return err
+	}
+	table, err := argflags.ParseTable("arg", c.StringSlice("arg"))
+	if err != nil {
+		return err
+	}
+	call, kind := queue, "queue"
+	if c.Bool("to-exchange") {
+		call, kind = exchange, "exchange"
+	}
+	return withSession(c, func(s *session) error {
+		if err := call(s.Channel, args[1], c.String("routing-key"), args[0], false, table); err != nil {
+			return err
+		}
+		if table == nil {
+			table = amqp.Table{}
+		}
+		ui.WarnOfBlanks(c, c.String("routing-key"))
+		return ui.Report(c, bindingResult{args[0], s.vhost, args[1], kind, c.String("routing-key"), table},
+			"%s %q %s exchange %q, routing key %q", kind, args[1], verb, args[0], c.String("routing-key"))
+	})
+}
+
+// PurgeCommand returns the command "purge".
+func PurgeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "purge", Usage: "drop all messages that wait in a queue", ArgsUsage: "QUEUE",
+		Description: `Messages that were delivered and not yet acknowledged stay. Delayed messages are dropped.
+
+Examples:
+   mirrormq purge orders`,
+		Flags: amqpFlags(jsonFlag()),
+		Action: func(c *cli.Context) error {
+			args, err := cmdline.Positional(c, "a queue")
+			if err != nil {
+				return err
+			}
+			return withSession(c, func(s *session) error {
+				n, err := s.QueuePurge(args[0], false)
+				if err != nil {
+					return withListHint(err)
+				}
+				return ui.Report(c, dropResult{args[0], s.vhost, n}, "%s dropped from queue %q", ui.Plural(n, "message"), args[0])
+			})
+		},
+	}
+}
+
+// DeleteCommand returns the command "delete".
+func DeleteCommand() *cli.Command {
+	unused := &cli.BoolFlag{Name: "if-unused", Usage: "only if nothing uses it"}
+	ifExists := &cli.BoolFlag{Name: "if-exists", Usage: "succeed even if it does not exist"}
+	return &cli.Command{
+		Name: "delete", Usage: "delete a queue or an exchange",
+		Subcommands: []*cli.Command{{
+			Name: "queue", Usage: "delete a queue and its messages", ArgsUsage: "NAME",
+			Description: `Examples:
+   mirrormq queue delete orders --if-empty --if-unused`,
+			Flags:  amqpFlags(unused, ifExists, &cli.BoolFlag{Name: "if-empty", Usage: "only if no message waits in it"}, jsonFlag()),
+			Action: deleteQueue,
+		}, {
+			Name: "exchange", Usage: "delete an exchange and its bindings", ArgsUsage: "NAME",
+			Description: `Examples:
+   mirrormq exchange delete logs`,
+			Flags:  amqpFlags(unused, ifExists, jsonFlag()),
+			Action: deleteExchange,
+		}},
+	}
+}
+
+// exists runs a passive declare before a delete. AMQP's delete succeeds for a missing object,
+// but a user who mistypes a name should get an error. The declare uses a separate channel, because
+// an error closes the channel.
+func exists(s *session, passive func(*amqp.Channel) error) error {
+	ch, err := s.conn.Channel()
+	if err != nil {
+		return err
+	}
+	if err := passive(ch); err != nil {
+		return err
+	}
+	return ch.Close()
+}
+
+func deleteQueue(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "a queue's name")
+	if err != nil {
+		return err
+	}
+	return withSession(c, func(s *session) error {
+		err := exists(s, func(ch *amqp.Channel) error {
+			_, err := ch.QueueDeclarePassive(args[0], false, false, false, false, nil)
+			return err
+		})
+		if gone, err := missing(c, err, dropResult{args[0], s.vhost, 0}); gone || err != nil {
+			return err
+		}
+		n, err := s.QueueDelete(args[0], c.Bool("if-unused"), c.Bool("if-empty"), false)
+		if err != nil {
+			return err
+		}
+		return ui.Report(c, dropResult{args[0], s.vhost, n}, "queue %q deleted, with %s", args[0], ui.Plural(n, "message"))
+	})
+}
+
+func deleteExchange(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "an exchange's name")
+	if err != nil {
+		return err
+	}
+	return withSession(c, func(s *session) error {
+		err := exists(s, func(ch *amqp.Channel) error {
+			return ch.ExchangeDeclarePassive(args[0], "direct", false, false, false, false, nil)
+		})
+		if gone, err := missing(c, err, nameResult{args[0], s.vhost}); gone || err != nil {
+			return err
+		}
+		if err := s.ExchangeDelete(args[0], c.Bool("if-unused"), false); err != nil {
+			return err
+		}
+		return ui.Report(c, nameResult{args[0], s.vhost}, "exchange %q deleted", args[0])
+	})
+}
+
+// missing handles the error of the passive declare before a delete. If the object is missing
+// and --if-exists is set, it prints that there is nothing to delete and returns true.
+func missing(c *cli.Context, err error, result any) (bool, error) {
+	if err == nil {
+		return false, nil
+	}
+	if exit.Classify(err).Code != exit.NotFound || !c.Bool("if-exists") {
+		return false, withListHint(err)
+	}
+	return true, ui.Report(c, result, "nothing to delete: %v", exit.Classify(err))
+}
+
+// withListHint replaces the hint of a not-found error. The usual advice to declare the object makes no
+// sense for purge and delete.
+func withListHint(err error) error {
+	f := exit.Classify(err)
+	if f.Code == exit.NotFound && !strings.Contains(f.Hint, ui.BlankWarning) {
+		f.Hint = "see mirrormq queue list"
+		if strings.Contains(f.Error(), "no exchange") {
+			f.Hint = "see mirrormq exchange list"
+		}
+	}
+	return f
+}

@@ -1,0 +1,135 @@
+package apicommands
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+const delayedHint = "see mirrormq queue list; the broker must run release 0.4.0 or later"
+
+// DelayedCommand returns the command "delayed".
+func DelayedCommand() *cli.Command {
+	flags := func(more ...cli.Flag) []cli.Flag {
+		return api.WithDefaultTimeout(api.Flags(append(more,
+			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
+			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, header values, text properties, routing key or exchange"},
+		)...), changeTime)
+	}
+	ending := func(verb, done, usage string) *cli.Command {
+		return &cli.Command{
+			Name: verb, Usage: usage, ArgsUsage: "QUEUE",
+			Description: "Examples:\n   mirrormq delayed " + verb + " reminders --match order-17\n   mirrormq delayed " + verb + " reminders --all",
+			Flags: flags(
+				&cli.StringSliceFlag{Name: "id", Usage: "the message with this `ID` from the list; can be repeated"},
+				&cli.BoolFlag{Name: "all", Usage: "all delayed messages of the queue"},
+			),
+			Action: func(c *cli.Context) error { return endDelays(c, verb, done) },
+		}
+	}
+	return &cli.Command{Name: "delayed", Usage: "manage delayed messages: list, cancel, release", Subcommands: []*cli.Command{
+		{
+			Name: "list", Usage: "list the messages that wait for their time or for a retry", ArgsUsage: "QUEUE",
+			Description: "Examples:\n   mirrormq delayed list reminders\n   mirrormq delayed list reminders --match order-17 --json",
+			Flags:       flags(&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 50, Usage: "at most `N` messages"}),
+			Action:      listDelayed,
+		},
+		ending("cancel", "cancelled", "delete delayed messages"), ending("release", "released", "make delayed messages ready now"),
+	}}
+}
+
+// delayedPath returns the API's path for the delayed messages of the command's queue.
+func delayedPath(c *cli.Context) (string, error) {
+	args, err := cmdline.Positional(c, "a queue")
+	if err != nil {
+		return "", err
+	}
+	return "queues/" + url.PathEscape(c.String("vhost")) + "/" + url.PathEscape(args[0]) + "/delayed", nil
+}
+
+func noSuchQueue(c *cli.Context, err error) error {
+	return exit.IfNotFound(err, delayedHint, "there is no queue %q in vhost %q", c.Args().First(), c.String("vhost"))
+}
+
+func listDelayed(c *cli.Context) error {
+	path, err := delayedPath(c)
+	if err != nil {
+		return err
+	}
+	count, list, next := c.Int("count"), []apitypes.BrowsedMessage{}, new(string)
+	if count < 1 {
+		return exit.Usagef("--count %d: must be at least 1", count)
+	}
+	for next != nil && len(list) < count {
+		var page apitypes.Browsed
+		query := url.Values{"match": {c.String("match")}, "after": {*next}, "count": {strconv.Itoa(min(count-len(list), 1000))}}
+		if err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Get(ctx, path+"?"+query.Encode(), &page) }); err != nil {
+			return noSuchQueue(c, err)
+		}
+		list, next = append(list, page.Messages...), page.Next
+	}
+	if next != nil {
+		defer ui.Say(c, "there may be more; raise --count to see them")
+	}
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, list)
+	}
+	if len(list) == 0 {
+		ui.Say(c, "no delayed messages")
+		return nil
+	}
+	var rows [][]string
+	for _, m := range list {
+		if m.Encoding != "string" {
+			m.Payload = "(binary)"
+		}
+		rows = append(rows, []string{m.ID, dueCell(uint64(m.Due)), ui.PrintableName(m.RoutingKey), ui.Cut(ui.VisibleCell(m.Payload), 40)})
+	}
+	return ui.Table(c.App.Writer, []string{"ID", "DUE-IN", "ROUTING-KEY", "BODY"}, rows)
+}
+
+// endDelays cancels or releases messages, with one request for each batch.
+func endDelays(c *cli.Context, verb, done string) error {
+	path, err := delayedPath(c)
+	if err != nil {
+		return err
+	}
+	request := apitypes.DelayedRequest{IDs: c.StringSlice("id"), Match: c.String("match"), All: c.Bool("all")}
+	if slices.Contains(request.IDs, "") {
+		return exit.Usagef("--id is empty: take an id from mirrormq delayed list")
+	}
+	if !request.SelectsOneWay() {
+		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
+	}
+	var total uint64
+	for more := true; more; {
+		var part apitypes.DelaysEnded
+		if err := askPatiently(c, time.Now(), http.MethodPost, path+"/"+verb, &request, &part); err != nil {
+			if total > 0 {
+				ui.Say(c, "%s %s so far", ui.Plural(total, "message"), done)
+			}
+			return noSuchQueue(c, err)
+		}
+		if total, more = total+part.Messages, part.Next != nil; more {
+			request.After, request.Until = *part.Next, part.Until
+		}
+	}
+	if err := ui.Report(c, map[string]uint64{"messages": total}, "%s %s", ui.Plural(total, "message"), done); err != nil {
+		return err
+	}
+	if ids := slices.Compact(slices.Sorted(slices.Values(request.IDs))); total < uint64(len(ids)) {
+		return exit.Errorf(exit.NotFound, "", "%d of the messages were no longer delayed", uint64(len(ids))-total)
+	}
+	return nil
+}

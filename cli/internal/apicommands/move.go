@@ -1,0 +1,116 @@
+package apicommands
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// MoveCommand returns the command "move".
+func MoveCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "move",
+		Usage: "move a queue group to other brokers, or a queue to another group",
+		Subcommands: []*cli.Command{{
+			Name: "group", Usage: "move a queue group to these brokers; the first becomes its leader", ArgsUsage: "GROUP BROKER…",
+			Description: `The cluster spreads groups evenly by itself. A group that you move stays on its new
+brokers until you use --auto, or until one of them is drained or removed. Clients
+keep working. The command ends when the group has arrived. If you interrupt the
+command, the group keeps moving. mirrormq queue list shows each queue's group, and
+mirrormq status shows each group's brokers.
+
+Examples:
+   mirrormq move group 2 b4 b5 b1
+   mirrormq move group 2 --auto`,
+			Flags:  api.WithDefaultTimeout(api.Flags(&cli.BoolFlag{Name: "auto", Usage: "let the cluster choose the brokers again"}), changeTime),
+			Action: placeGroup,
+		}, {
+			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
+			Description: `The cluster spreads queues over its groups by itself. Use this command to separate a
+busy queue from others. Publishers pause briefly. The messages then move to the new
+group while clients keep working. All brokers must be running. mirrormq queue list
+shows each queue's group, and mirrormq status shows how many queues are moving.
+
+Example:
+   mirrormq move queue orders 3`,
+			Flags:  api.WithDefaultTimeout(api.Flags(&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}), changeTime),
+			Action: relocateQueue,
+		}},
+	}
+}
+
+func placeGroup(c *cli.Context) error {
+	args := c.Args().Slice()
+	if len(args) == 0 {
+		return exit.Usagef("needs a group's number")
+	}
+	n, err := strconv.ParseUint(args[0], 10, 32)
+	if err != nil || n == 0 {
+		return exit.Usagef("%q: a queue group's number must be 1 or higher", args[0])
+	}
+	brokers := args[1:]
+	switch auto := c.Bool("auto"); {
+	case auto && len(brokers) > 0:
+		return exit.Usagef("--auto lets the cluster choose: name no brokers")
+	case !auto && len(brokers) == 0:
+		return exit.Usagef("needs the names of the brokers that should hold group %d, or --auto", n)
+	}
+	place := apitypes.GroupPlace{Group: uint32(n), Brokers: brokers}
+	o := clusterChange{
+		path: "place", body: place, what: "group " + args[0] + " moves",
+		left: func(v *apitypes.Cluster) (string, error) { return leftToPlace(v, place) },
+	}
+	if _, err := o.do(c); err != nil {
+		return exit.IfNotFound(err, "see mirrormq status for the list of groups", "there is no queue group %d", n)
+	}
+	if len(brokers) == 0 {
+		return ui.Report(c, place, "the cluster chooses the brokers of group %d again; mirrormq status shows what moves", n)
+	}
+	return ui.Report(c, place, "group %d is on %s", n, strings.Join(brokers, ", "))
+}
+
+func relocateQueue(c *cli.Context) error {
+	args, err := cmdline.Positional(c, "a queue", "the number of a group")
+	if err != nil {
+		return err
+	}
+	n, err := strconv.ParseUint(args[1], 10, 32)
+	if err != nil || n == 0 {
+		return exit.Usagef("%q: a queue group's number must be 1 or higher", args[1])
+	}
+	move := apitypes.Relocation{Vhost: c.String("vhost"), Queue: args[0], Group: uint32(n)}
+	o := clusterChange{
+		path: "move", body: move, what: "queue " + args[0] + " moves",
+		left: func(*apitypes.Cluster) (string, error) { return "", nil },
+	}
+	if _, err := o.do(c); err != nil {
+		return err
+	}
+	return ui.Report(c, move, "queue %s is in group %d", args[0], n)
+}
+
+// leftToPlace describes what must still happen before a group is on the requested brokers.
+func leftToPlace(v *apitypes.Cluster, wanted apitypes.GroupPlace) (string, error) {
+	i := slices.IndexFunc(v.Groups, func(g apitypes.ClusterGroup) bool { return g.ID == wanted.Group })
+	if i < 0 || len(wanted.Brokers) == 0 {
+		return "", nil
+	}
+	g := &v.Groups[i]
+	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Rebalance != nil && slices.Contains(g.Rebalance.From, name) })
+	switch {
+	case !slices.Equal(destination, wanted.Brokers):
+		return "", exit.Errorf(exit.Refused, "another command has moved the group elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
+			"group %d goes to %s: %w", g.ID, strings.Join(destination, ", "), errOvertaken)
+	case g.Rebalance != nil:
+		return rebalancingLeft(v), nil
+	}
+	return "", nil
+}

@@ -1,0 +1,163 @@
+package apicommands
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
+)
+
+// QueueShowCommand returns the command "queue show".
+func QueueShowCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "show",
+		Usage:     "show one queue, and what became of its messages",
+		ArgsUsage: "QUEUE",
+		Description: `The counts of removed messages begin at 0 when the whole cluster restarts.
+
+Examples:
+   mirrormq queue show orders
+   mirrormq queue show orders --vhost shop --json`,
+		Flags:  api.Flags(&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}),
+		Action: nameAction("a queue", showQueue),
+	}
+}
+
+func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	if name == "" {
+		return exit.Usagef("the queue's name is empty")
+	}
+	vhost := cmp.Or(c.String("vhost"), "/")
+	var raw json.RawMessage
+	if err := a.Get(ctx, "queues/"+url.PathEscape(vhost)+"/"+url.PathEscape(name), &raw); err != nil {
+		hint := cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq queue list")
+		return exit.IfNotFound(err, hint, "there is no queue %q in vhost %q", name, vhost)
+	}
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, raw)
+	}
+	var q shownQueue
+	if err := api.Decode(raw, &q); err != nil {
+		return err
+	}
+	out := &ui.Lines{W: c.App.Writer}
+	q.printState(out)
+	q.printCounts(out)
+	// A user who may not read the cluster's state gets no note.
+	if cluster := new(apitypes.Cluster); q.Removed != nil && a.Get(ctx, "cluster", cluster) == nil && cluster.FormatLevel < 4 {
+		out.Line("\nThese counts may be too low until all brokers are upgraded: release 0.3.0 counts only some reasons.")
+	}
+	q.printAttention(out)
+	return out.Err
+}
+
+// shownQueue is a queue from the API. Its fields replace those of apitypes.Queue.
+type shownQueue struct {
+	apitypes.Queue
+	Removed *figures.Removed `json:"messages_removed"` // nil from a broker of release 0.3.0
+	// The settings keep their JSON, which shows large numbers exactly.
+	Arguments map[string]json.RawMessage `json:"arguments"`
+	Effective map[string]json.RawMessage `json:"effective_policy_definition"`
+}
+
+func (q *shownQueue) printState(out *ui.Lines) {
+	rows := [][]string{
+		{"vhost", ui.PrintableName(q.Vhost)},
+		{"type", q.Type},
+		{"state", q.State},
+		{"leader", orDash(q.Node)},
+		{"consumers", fmt.Sprint(q.Consumers)},
+		{"ready", ui.Thousands(q.Ready)},
+		{"unacked", ui.Thousands(q.Unacked)},
+		{"delayed", ui.Thousands(q.Delayed)},
+		{"size", bytesize.Format(int64(q.Bytes))},
+		{"published", ui.Thousands(q.Stats().Publish.Total)},
+	}
+	settings := func(title string, table map[string]json.RawMessage) {
+		for _, key := range slices.Sorted(maps.Keys(table)) {
+			rows = append(rows, []string{title, ui.PrintableName(key) + " = " + string(table[key]) + q.overruled(key)})
+		}
+	}
+	settings("argument", q.Arguments)
+	if q.Policy != nil {
+		rows = append(rows, []string{"policy", ui.PrintableName(*q.Policy)})
+	}
+	if q.Operator != nil {
+		rows = append(rows, []string{"operator policy", ui.PrintableName(*q.Operator)})
+	}
+	settings("by policy", q.Effective)
+	out.Table([]string{"queue", ui.PrintableName(q.Name)}, rows)
+}
+
+// overruled returns a remark if an argument, or a policy's key, loses against a different value from
+// the other source. It follows topology.Queue.Argument.
+func (q *shownQueue) overruled(name string) string {
+	key, isArgument := strings.CutPrefix(name, "x-")
+	own, set := string(q.Arguments["x-"+key]), string(q.Effective[key])
+	if own == "" || own == "null" || set == "" || own == set {
+		return ""
+	}
+	m, ownErr := strconv.ParseInt(own, 10, 64)
+	n, setErr := strconv.ParseInt(set, 10, 64)
+	policyWins := ownErr == nil && setErr == nil && n >= 0 && (n < m || m < 0) ||
+		key == "overflow" && q.OverflowByPolicy || key == "delayed-retry-type"
+	switch {
+	case policyWins && isArgument:
+		return " (overruled by a policy)"
+	case !policyWins && !isArgument:
+		return " (overruled by the argument)"
+	}
+	return ""
+}
+
+func (q *shownQueue) printCounts(out *ui.Lines) {
+	out.Line("")
+	if q.Removed == nil {
+		out.Line("This broker is too old to count removed messages by their reasons.")
+		return
+	}
+	var rows [][]string
+	for why, n := range q.Removed {
+		rows = append(rows, []string{spaced(figures.Removal(why).String()), ui.Thousands(n)})
+	}
+	out.Table([]string{"REMOVED", "MESSAGES"}, rows)
+	rows = [][]string{{"delivered to a queue", ui.Thousands(q.DeadLettered)}}
+	for cause, n := range q.Discarded {
+		if n > 0 {
+			rows = append(rows, []string{"discarded: " + figures.Discard(cause).Explanation(), ui.Thousands(n)})
+		}
+	}
+	if q.DeadLettered > 0 || len(rows) > 1 {
+		out.Line("")
+		out.Table([]string{"DEAD LETTERS", "MESSAGES"}, rows)
+	}
+}
+
+func (q *shownQueue) printAttention(out *ui.Lines) {
+	if q.AttentionDetails == nil {
+		return
+	}
+	for _, a := range *q.AttentionDetails {
+		out.Line("\nNeeds attention: %s", spaced(a.Reason))
+		for _, sentence := range strings.SplitAfter(a.Advice, ". ") {
+			out.Line("  %s", strings.TrimSpace(sentence))
+		}
+	}
+}
+
+// spaced turns a name of the API into words.
+func spaced(name string) string { return strings.ReplaceAll(name, "_", " ") }

@@ -1,0 +1,160 @@
+package apicommands
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
+)
+
+// QueuesCommand returns the command "queues".
+func QueuesCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "queues",
+		Usage:     "list queues with their counts and rates",
+		ArgsUsage: "[NAME]",
+		Description: `Examples:
+   mirrormq queues
+   mirrormq queues --vhost /
+   mirrormq queues orders --json`,
+		Flags: api.Flags(&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`; defaults to / if NAME is given"}),
+		Action: func(c *cli.Context) error {
+			return api.With(c, func(ctx context.Context, a *api.Client) error { return queues(ctx, c, a) })
+		},
+	}
+}
+
+func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
+	if c.NArg() > 1 {
+		return exit.Usagef("unexpected argument %q", c.Args().Get(1))
+	}
+	if c.NArg() == 1 && c.Args().First() == "" {
+		return exit.Usagef("the queue's name is empty")
+	}
+	path, vhost := "queues", c.String("vhost")
+	if vhost == "" && c.NArg() == 1 {
+		vhost = "/"
+	}
+	if vhost != "" {
+		path += "/" + url.PathEscape(vhost)
+	}
+	if c.NArg() == 1 {
+		path += "/" + url.PathEscape(c.Args().First())
+	}
+	var raw json.RawMessage
+	if err := a.Get(ctx, path, &raw); err != nil {
+		if c.NArg() == 1 && exit.IsNotFound(err) {
+			return exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(c.Args().First(), vhost), "see mirrormq queue list"), "there is no queue %q in vhost %q", c.Args().First(), vhost)
+		}
+		return err
+	}
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, raw)
+	}
+	var list []apitypes.Queue
+	if c.NArg() == 1 {
+		list = make([]apitypes.Queue, 1)
+		if err := api.Decode(raw, &list[0]); err != nil {
+			return err
+		}
+	} else if err := api.Decode(raw, &list); err != nil {
+		return err
+	}
+	if len(list) == 0 {
+		ui.Say(c, "no queues; create one with: mirrormq queue declare NAME")
+		return nil
+	}
+	var rows [][]string
+	for i := range list {
+		q := &list[i]
+		rows = append(rows, []string{
+			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, q.State, ui.Thousands(q.Ready), ui.Thousands(q.Unacked),
+			bytesize.Format(int64(q.Bytes)), fmt.Sprint(q.Consumers),
+			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), orDash(q.Node),
+		})
+	}
+	header := []string{"VHOST", "NAME", "TYPE", "STATE", "READY", "UNACKED", "SIZE", "CONSUMERS", "PUBLISH/S", "DELIVER/S", "ACK/S", "LEADER"}
+	for _, column := range optionalColumns {
+		if slices.ContainsFunc(list, func(q apitypes.Queue) bool { return column.value(&q) != 0 }) {
+			header = append(header, column.title)
+			for i := range list {
+				rows[i] = append(rows[i], column.format(column.value(&list[i])))
+			}
+		}
+	}
+	return printQueues(c, append([][]string{header}, rows...))
+}
+
+// printQueues prints the table of queues, whose first row is the header. On a narrow terminal it leaves
+// out the columns that say least.
+func printQueues(c *cli.Context, table [][]string) error {
+	var hidden []string
+	if ui.IsTerminal(c.App.Writer) {
+		var expendable []string
+		for _, title := range []string{"VHOST", "TYPE", "STATE"} {
+			column := slices.Index(table[0], title)
+			if !slices.ContainsFunc(table[1:], func(row []string) bool { return row[column] != table[1][column] }) &&
+				(title != "STATE" || table[1][column] == "running") {
+				expendable = append(expendable, title)
+			}
+		}
+		expendable = append(expendable, "LEADER", "ACK/S", "DUE-IN", "KEYS-HELD", "SIZE", "TYPE", "RETRIED", "DUPLICATES", "TIMEOUTS")
+		hidden = ui.Narrow(table, ui.SizeOf(c.App.Writer).Width, expendable)
+	}
+	err := ui.Table(c.App.Writer, table[0], table[1:])
+	if len(hidden) > 0 {
+		ui.Say(c, "a wider terminal also shows %s", strings.Join(hidden, ", "))
+	}
+	return err
+}
+
+// optionalColumns end the table of queues. A column appears only if a listed queue has a value for it.
+var optionalColumns = []struct {
+	title  string
+	value  func(*apitypes.Queue) uint64
+	format func(uint64) string
+}{
+	{"DELAYED", func(q *apitypes.Queue) uint64 { return q.Delayed }, ui.Thousands[uint64]},
+	{"DUE-IN", func(q *apitypes.Queue) uint64 { return uint64(q.NextDue) }, dueCell},
+	{"RETRIED", func(q *apitypes.Queue) uint64 { return q.Retried }, ui.Thousands[uint64]},
+	{"DUPLICATES", func(q *apitypes.Queue) uint64 { return q.Deduplicated }, ui.Thousands[uint64]},
+	{"TIMEOUTS", func(q *apitypes.Queue) uint64 { return q.ConsumerTimeouts }, ui.Thousands[uint64]},
+	{"KEYS-HELD", func(q *apitypes.Queue) uint64 { return q.HeldKeys }, ui.Thousands[uint64]},
+}
+
+// dueCell formats the wait until a time in ms since 1970. It returns a dash for 0.
+func dueCell(due uint64) string {
+	if due == 0 {
+		return "-"
+	}
+	return ago(time.UnixMilli(int64(due)), time.Now())
+}
+
+// totalsText describes the messages of all queues. It mentions delayed messages only if there are any.
+func totalsText(t *apitypes.QueueTotals) string {
+	text := ui.Thousands(t.Ready) + " ready, " + ui.Thousands(t.Unacked) + " unacknowledged"
+	if t.Delayed > 0 {
+		text += ", " + ui.Thousands(t.Delayed) + " delayed"
+	}
+	return text
+}
+
+// rateCell formats a rate for a table. It returns a dash if the rate is unknown.
+func rateCell(r apitypes.Rate) string {
+	if !r.Known() {
+		return "-"
+	}
+	return fmt.Sprintf("%.0f", r)
+}

@@ -1,0 +1,214 @@
+package apicommands
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// RetryCommand returns the command "retry".
+func RetryCommand() *cli.Command {
+	return &cli.Command{
+		Name: "retry", Usage: "move dead letters back to their queues, or to another queue", ArgsUsage: "QUEUE",
+		Description: `Moves each message to the queue named in its newest x-death entry, with the exchange
+and routing key that it had there. A message stays in QUEUE if there is no such
+queue, or if a consumer currently holds it. With --to, all messages move to one
+queue.
+
+The cluster runs the move, and the command waits for the result. Ctrl-C stops the
+move. If the terminal is closed or a broker is lost, the move goes on. Each message
+arrives exactly once. As long as any broker runs an older release, the move stops
+when the command exits. To finish such a move, run the command again within a day.
+
+The user needs permission to read from QUEUE and to write to the default exchange.
+Without --to, the user must also be allowed to publish to each message's exchange
+with its routing key. Any user who may read from QUEUE can list and stop its moves.
+
+Examples:
+   mirrormq retry orders.dead
+   mirrormq retry orders.dead --match 'payment timeout'
+   mirrormq retry orders.dead --to orders.check --detach
+   mirrormq retry --list
+   mirrormq retry orders.dead --stop`,
+		Flags: api.WithDefaultTimeout(api.Flags(
+			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
+			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, ignoring case"},
+			&cli.StringFlag{Name: "to", Usage: "move the messages to this `QUEUE` of the same vhost"},
+			&cli.BoolFlag{Name: "detach", Usage: "start the move, and don't wait for its result"},
+			&cli.BoolFlag{Name: "list", Usage: "list the running and recent moves of QUEUE, or of the whole vhost"},
+			&cli.BoolFlag{Name: "stop", Usage: "stop the running moves of QUEUE"},
+			&cli.StringFlag{Name: "name", Usage: "with --stop: stop only the move with this `NAME`"},
+		), changeTime),
+		Action: retry,
+	}
+}
+
+// retried counts the outcomes of a retry.
+type retried struct {
+	Moved        int `json:"moved"`
+	WithoutQueue int `json:"without_queue"`
+	Refused      int `json:"refused"`
+	// Interrupted is set if the counts may be too low.
+	Interrupted bool `json:"interrupted,omitempty"`
+}
+
+func retry(c *cli.Context) error {
+	if err := checkRetryFlags(c); err != nil {
+		return err
+	}
+	if c.Bool("list") && c.NArg() == 0 {
+		return listMoves(c, "")
+	}
+	args, err := cmdline.Positional(c, "a queue")
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("list"):
+		return listMoves(c, args[0])
+	case c.Bool("stop"):
+		return stopMoves(c, args[0])
+	}
+	move, err := startMove(c, args[0])
+	switch {
+	case exit.IsNotFound(err) && !c.Bool("detach"): // Either the cluster can't run moves, or an object is missing and the batch request will name it.
+		return retryInBatches(c, args[0])
+	case err != nil && c.Bool("detach"):
+		return needsMoves(err)
+	case err != nil && c.Context.Err() != nil: // The cluster may have received the request.
+		return leaveMove(c, move, err)
+	case err != nil:
+		return retried{}.failure(err, runAgain)
+	case c.Bool("detach"):
+		return ui.Report(c, move, "the move %s has started; see it with: %s", move.Name, retryCommandLine(move, "--list"))
+	}
+	return awaitMove(c, move)
+}
+
+// checkRetryFlags refuses flags that contradict each other.
+func checkRetryFlags(c *cli.Context) error {
+	for _, mode := range []string{"list", "stop"} {
+		for _, other := range []string{"stop", "detach", "to", "match"} {
+			if c.Bool(mode) && other != mode && c.IsSet(other) {
+				return exit.Usagef("--%s can't be combined with --%s", mode, other)
+			}
+		}
+	}
+	if c.IsSet("name") && (!c.Bool("stop") || c.String("name") == "") {
+		return exit.Usagef("--name needs --stop and the name of a move")
+	}
+	return nil
+}
+
+// retryInBatches moves the messages with one request for each batch. It is the fallback for a cluster
+// that can't run moves itself.
+func retryInBatches(c *cli.Context, queue string) error {
+	path := "queues/" + url.PathEscape(c.String("vhost")) + "/" + url.PathEscape(queue) + "/messages/"
+	if c.String("to") == "" {
+		path += "retry"
+	} else {
+		path += "move"
+	}
+	var done retried
+	var moved atomic.Int64
+	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return fmt.Sprintf("%d messages moved", moved.Load()) })
+	err := eachPart(c, path, func(part *apitypes.Moved) {
+		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.WithoutQueue, done.Refused+part.Refused
+		moved.Store(int64(done.Moved))
+	})
+	bar.Stop()
+	if err != nil {
+		return done.failure(err, runAgain)
+	}
+	return done.report(c)
+}
+
+const runAgain = "run it again to move the remaining messages; none is duplicated"
+
+// failure returns the error of a retry that ended early.
+func (r retried) failure(err error, hint string) error {
+	f := exit.Classify(err)
+	return exit.Errorf(f.Code, hint, "%s: %w", retried{Moved: r.Moved, Interrupted: r.Interrupted}, f.Err)
+}
+
+// report prints the result of a retry that reached its last message.
+func (r retried) report(c *cli.Context) error {
+	if err := ui.Report(c, r, "%s", r); err != nil || r.Refused == 0 {
+		return err
+	}
+	return exit.Silently(exit.Undelivered)
+}
+
+// String describes how many messages were moved, and why others were not.
+func (r retried) String() string {
+	parts := []string{numbered(r.Moved, "message was moved", "messages were moved")}
+	if r.WithoutQueue > 0 {
+		parts = append(parts, numbered(r.WithoutQueue, "has no queue to go to and stays", "have no queue to go to and stay"))
+	}
+	if r.Refused > 0 {
+		parts = append(parts, numbered(r.Refused, "was refused by a full queue", "were refused by a full queue"))
+	}
+	if r.Interrupted {
+		parts = append(parts, "the move was interrupted on the way, so it may have moved more")
+	}
+	return strings.Join(parts, "; ")
+}
+
+func numbered(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// eachPart asks the broker to move the messages, one batch at a time.
+func eachPart(c *cli.Context, path string, done func(*apitypes.Moved)) error {
+	request := apitypes.MoveRequest{To: c.String("to"), Match: c.String("match")}
+	for begun := time.Now(); ; {
+		var part apitypes.Moved
+		if err := askPatiently(c, begun, http.MethodPost, path, &request, &part); err != nil {
+			return err
+		}
+		done(&part)
+		if part.Next == nil {
+			return nil
+		}
+		request.After, request.Until = *part.Next, part.Until
+	}
+}
+
+// askPatiently sends a request. If a queue has no leader or no broker responds, it repeats the
+// request for up to unreachableTime, unless --timeout has passed since begun.
+func askPatiently(c *cli.Context, begun time.Time, method, path string, body, answer any) error {
+	ctx, cancel := context.WithDeadline(c.Context, begun.Add(c.Duration("timeout")))
+	defer cancel()
+	for first := time.Now(); ; {
+		err := api.WithTimeout(c, moveTime, func(ctx context.Context, a *api.Client) error {
+			return a.Do(ctx, method, path, body, answer)
+		})
+		var f *exit.Error
+		if !errors.As(err, &f) || f.Code != exit.Connect && f.Code != exit.Timeout || time.Since(first) > unreachableTime {
+			return err
+		}
+		if base.Sleep(ctx, changePoll) != nil {
+			return err
+		}
+	}
+}
+
+// moveTime is the timeout of one batch. It is long enough for a queue to have no leader for several
+// seconds.
+const moveTime = 40 * time.Second

@@ -1,0 +1,35 @@
+package apicommands
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+)
+
+func TestDeadLettersAreRetried(t *testing.T) {
+	t.Parallel()
+	amqpURL, api := clitest.StartBroker(t)
+	s := clitest.Shell{URL: amqpURL}
+	s.Run(t, "", "queue", "declare", "dead").Want(t, exit.OK)
+	s.Run(t, "", "queue", "declare", "orders", "--arg", "x-dead-letter-exchange=", "--arg", "x-dead-letter-routing-key=dead", "--arg", "x-max-length:=1").Want(t, exit.OK)
+	s.Run(t, "one\ntwo\nthree\n", "publish", "orders").Want(t, exit.OK)
+	s.Run(t, "", "publish", "dead", "never in orders").Want(t, exit.OK)
+	s.Run(t, "", "queue", "declare", "elsewhere").Want(t, exit.OK)
+	clitest.Run(t, "", "retry", "dead", "--match", "TWO", "--to", "elsewhere", "--api", api).Want(t, exit.OK, "1 message was moved")
+	printed := func(text string, r clitest.Result) {
+		t.Helper()
+		if r.Want(t, exit.OK); !strings.Contains(r.Stdout, text) {
+			t.Errorf("want %q in the output, got %s", text, r.Stdout)
+		}
+	}
+	printed("two", s.Run(t, "", "consume", "elsewhere"))
+	s.Run(t, "", "purge", "orders").Want(t, exit.OK)
+	printed(`"without_queue": 1,`, clitest.Run(t, "", "retry", "dead", "--api", api, "--json"))
+	printed("one", s.Run(t, "", "consume", "orders"))
+	printed("never in orders", s.Run(t, "", "consume", "dead"))
+	clitest.Run(t, "", "retry", "none", "--api", api).Want(t, exit.NotFound)
+	clitest.Run(t, "", "retry", "dead", "--to", "none", "--api", api).Want(t, exit.NotFound, "there is no queue 'none'")
+	clitest.Run(t, "", "retry", "--api", api).Want(t, exit.Usage)
+}

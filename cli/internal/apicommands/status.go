@@ -1,0 +1,209 @@
+package apicommands
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/text/bytesize"
+)
+
+// StatusCommand returns the command "status".
+func StatusCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "status",
+		Usage: "show the state of the cluster: alarms, messages, leaders",
+		Description: `Shows the cluster as seen by the first broker of --url that responds. Only a group's
+leader knows the state of its mirrors. Rates, connections, channels and consumers
+are totals over the whole cluster. Exit code 1 means that the broker is up but no
+longer works (a disk failed).
+
+On a terminal, --watch shows as much as fits, most important first, and lists the
+fullest queues.
+
+Examples:
+   mirrormq status
+   mirrormq status --watch --url 10.0.0.7,10.0.0.8
+   mirrormq status --url admin:secret@10.0.0.7 --json`,
+		Flags: api.Flags(
+			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every second, until interrupted"},
+			&cli.IntFlag{Name: "promotions", Value: 5, Usage: "show the newest `N` changes of leaders"},
+		),
+		Action: func(c *cli.Context) error {
+			if c.NArg() > 0 {
+				return exit.Usagef("unexpected argument %q", c.Args().First())
+			}
+			if c.Bool("watch") {
+				return watchStatus(c)
+			}
+			return api.With(c, func(ctx context.Context, a *api.Client) error { return status(ctx, c, a, c.App.Writer) })
+		},
+	}
+}
+
+// statusAnswer is the output of status --json. It holds the API's responses unchanged.
+type statusAnswer struct {
+	Overview json.RawMessage `json:"overview"`
+	Nodes    json.RawMessage `json:"nodes"`
+	Cluster  json.RawMessage `json:"cluster,omitempty"` // empty for RabbitMQ
+	// LinksDown lists the shovels, federation links and moves that are down.
+	LinksDown []apitypes.Link `json:"links_down,omitempty"`
+}
+
+// statusView is a broker's view of itself and its cluster.
+type statusView struct {
+	raw      statusAnswer
+	overview apitypes.Overview
+	nodes    []apitypes.Node
+	cluster  *apitypes.Cluster // nil for RabbitMQ
+}
+
+// fetchStatus fetches a broker's view. Unless the argument bare is true, the view also shows how far
+// new copies of groups have caught up.
+func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, error) {
+	v := &statusView{}
+	if err := a.Get(ctx, "overview", &v.raw.Overview); err != nil {
+		return nil, err
+	}
+	if err := a.Get(ctx, "nodes", &v.raw.Nodes); err != nil {
+		return nil, err
+	}
+	if err := a.Get(ctx, "cluster", &v.raw.Cluster); err != nil && !exit.IsNotFound(err) {
+		return nil, err
+	}
+	if err := errors.Join(api.Decode(v.raw.Overview, &v.overview), api.Decode(v.raw.Nodes, &v.nodes)); err != nil {
+		return nil, err
+	}
+	if len(v.raw.Cluster) > 0 {
+		v.cluster = &apitypes.Cluster{}
+		if err := api.Decode(v.raw.Cluster, v.cluster); err != nil {
+			return nil, err
+		}
+	}
+	v.raw.LinksDown = fetchDownLinks(ctx, a)
+	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new copy.
+		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
+			v.cluster = whole
+		}
+	}
+	return v, nil
+}
+
+// uncounted returns the running brokers that didn't answer the queried broker. The overview does not
+// count the clients of those brokers.
+func (v *statusView) uncounted() []string {
+	if v.cluster == nil || len(v.overview.Brokers) == 0 {
+		return nil
+	}
+	return brokersWhere(v.cluster, func(b *apitypes.Broker) bool { return b.Running && !slices.Contains(v.overview.Brokers, b.Name) })
+}
+
+// failed returns an error if the queried broker no longer works.
+func (v *statusView) failed() error {
+	for i := range v.nodes {
+		if v.nodes[i].Name == v.overview.Node && !v.nodes[i].Running {
+			return exit.Errorf(exit.Failure, "its log says why; repair the disk and start it again", "broker %s no longer works", v.nodes[i].Name)
+		}
+	}
+	return nil
+}
+
+// status fetches a broker's status and prints it to w.
+func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) error {
+	v, err := fetchStatus(ctx, a, c.Bool("json"))
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = ui.PrintJSON(w, v.raw)
+	} else if err = printStatus(w, &v.overview, v.uncounted(), v.nodes, v.cluster == nil); err == nil && v.cluster != nil {
+		err = printCluster(w, v.cluster, v.nodes, time.Now(), c.Int("promotions"))
+	}
+	if err == nil && !c.Bool("json") {
+		p := &ui.Lines{W: w}
+		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
+		err = p.Err
+	}
+	if err != nil {
+		return err
+	}
+	return v.failed()
+}
+
+// printStatus prints the status of the queried broker, and of any other broker whose details are
+// known. It also names the brokers that didn't answer, whose clients the overview does not count.
+func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []apitypes.Node, groups bool) error {
+	s := ui.StyleOf(w)
+	p := &ui.Lines{W: w}
+	p.Line("%s", s.Bold(o.ProductName+" "+o.ProductVersion))
+	p.Line("Messages     %s", totalsText(&o.QueueTotals))
+	p.Line("Rates        %s", ratesText(&o.MessageStats))
+	p.Line("Objects      %s, %s, %s, %s, %s", ui.Plural(o.ObjectTotals.Connections, "connection"), ui.Plural(o.ObjectTotals.Channels, "channel"),
+		ui.Plural(o.ObjectTotals.Consumers, "consumer"), ui.Plural(o.ObjectTotals.Queues, "queue"), ui.Plural(o.ObjectTotals.Exchanges, "exchange"))
+	if len(missing) > 0 {
+		p.Line("             without the clients of %s, which did not answer", strings.Join(missing, ", "))
+	}
+	if o.Listeners != nil { // Only users with monitoring rights see the listeners.
+		for _, l := range *o.Listeners {
+			if l.Node != "" && l.Node != o.Node {
+				continue
+			}
+			p.Line("Listening    %s on %s:%d", l.Protocol, l.Address, l.Port)
+		}
+	}
+	for i := range nodes {
+		n := &nodes[i]
+		if n.Name != o.Node && n.MemoryLimit == 0 {
+			continue
+		}
+		state := "running for " + (time.Duration(n.Uptime) * time.Millisecond).Round(time.Second).String()
+		if !n.Running {
+			state = s.Alarm("NOT WORKING")
+		}
+		p.Line("")
+		p.Line("%s  %s", s.Bold("Broker "+n.Name), state)
+		p.Line("Memory       %s used, publishers are blocked at %s%s", bytesize.Format(n.MemoryUsed), bytesize.Format(n.MemoryLimit), alarmIf(s, n.MemoryAlarm))
+		p.Line("Disk         %s free, publishers are blocked at %s%s", bytesize.Format(n.DiskFree), bytesize.Format(n.DiskFreeLimit), alarmIf(s, n.DiskAlarm))
+		if n.Log != nil {
+			p.Line("Log          %s on disk, %s live, %s, %s", bytesize.Format(n.Log.DiskBytes), bytesize.Format(n.Log.LiveBytes),
+				ui.Plural(n.Log.Segments, "segment"), ui.Plural(n.Log.Fsyncs, "fsync"))
+		}
+		if len(n.Groups) == 0 || !groups {
+			continue
+		}
+		p.Line("")
+		var rows [][]string
+		for _, g := range n.Groups {
+			rows = append(rows, []string{
+				fmt.Sprint(g.ID), g.Role, g.Leader, fmt.Sprint(g.Term), fmt.Sprint(g.Commit), fmt.Sprint(g.Applied), fmt.Sprint(g.Last),
+			})
+		}
+		p.Table([]string{"GROUP", "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "LAST"}, rows)
+	}
+	return p.Err
+}
+
+func ratesText(m *apitypes.MessageStats) string {
+	if !m.Publish.Rate.Known() {
+		return "unknown: a broker does not answer"
+	}
+	return fmt.Sprintf("publish %.0f/s, confirm %.0f/s, deliver %.0f/s, ack %.0f/s", m.Publish.Rate, m.Confirm.Rate, m.DeliverGet.Rate, m.Ack.Rate)
+}
+
+func alarmIf(s ui.Style, raised bool) string {
+	if !raised {
+		return ""
+	}
+	return "  " + s.Alarm("ALARM: publishers are blocked")
+}

@@ -1,0 +1,31 @@
+package apicommands_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+)
+
+func TestATerminalAsksBeforeAPolicyDropsMessages(t *testing.T) {
+	run := startShell(t)
+	run("publish --declare q x --count 5").Want(t, exit.OK)
+	const script = `"$0" policy set cap q --max-length 1; echo code $?`
+	if text := clitest.OnTerminal(t, script, "n\n"); !strings.Contains(text, "4 of the 5 messages") || !strings.Contains(text, "code 130") {
+		t.Errorf("got %q, want the number of messages and the exit code 130", text)
+	}
+	run("policy list").Want(t, exit.OK, "no policies")
+	if text := clitest.OnTerminal(t, script, "y\n"); !strings.Contains(text, "was created") {
+		t.Errorf("got %q, want a new policy", text)
+	}
+}
+
+func TestTheListOfQueuesFitsTheTerminal(t *testing.T) {
+	run := startShell(t)
+	run("publish --declare orders-of-europe x --delay 1h").Want(t, exit.OK)
+	text := clitest.OnTerminal(t, `NO_COLOR=1 "$0" queue list`, "") // A terminal without a size counts as 80 columns wide.
+	if header, _, _ := strings.Cut(text, "\r\n"); len(header) > 80 || !strings.Contains(header, "DELAYED") || !strings.Contains(text, "also shows VHOST") {
+		t.Errorf("got\n%s\nwant at most 80 columns, the delayed messages, and a note", text)
+	}
+}

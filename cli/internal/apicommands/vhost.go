@@ -1,0 +1,124 @@
+package apicommands
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// VhostCommand returns the command "vhost".
+func VhostCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "vhost",
+		Usage: "manage vhosts, which are namespaces for queues and exchanges",
+		Subcommands: []*cli.Command{{
+			Name: "list", Usage: "list vhosts with their message counts",
+			Flags:  api.Flags(),
+			Action: listAction(vhostList),
+		}, {
+			Name: "add", Usage: "create a vhost; at first only you have permissions in it", ArgsUsage: "NAME",
+			Description: `Others need permissions: mirrormq user permit USER --vhost NAME.
+
+Examples:
+   mirrormq vhost add test
+   mirrormq vhost add test --description 'to try things out'`,
+			Flags:  api.Flags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with the vhost"}),
+			Action: nameAction("a vhost's name", vhostAdd),
+		}, {
+			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",
+			Description: `All connections to the vhost are closed.
+
+Examples:
+   mirrormq vhost delete test`,
+			Flags: api.Flags(yesFlag()),
+			Action: func(c *cli.Context) error {
+				if c.NArg() == 1 { // Prompt before the API's --timeout starts.
+					if err := confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {
+						return err
+					}
+				}
+				return nameAction("a vhost's name", vhostDelete)(c)
+			},
+		}},
+	}
+}
+
+func vhostList(ctx context.Context, c *cli.Context, a *api.Client) error {
+	var raw json.RawMessage
+	if err := a.Get(ctx, "vhosts", &raw); err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, raw)
+	}
+	var list []apitypes.Vhost
+	if err := api.Decode(raw, &list); err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, v := range list {
+		rows = append(rows, []string{ui.PrintableName(v.Name), ui.Thousands(v.Ready), ui.Thousands(v.Unacked), orDash(v.Description)})
+	}
+	return ui.Table(c.App.Writer, []string{"NAME", "READY", "UNACKED", "DESCRIPTION"}, rows)
+}
+
+func vhostAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	switch there, err := a.Has(ctx, api.VhostPath(name)); {
+	case err != nil:
+		return err
+	case there:
+		return exit.Errorf(exit.Refused, "", "there is a vhost %q already", name)
+	}
+	body := struct {
+		Description string `json:"description"`
+	}{c.String("description")}
+	if err := a.Do(ctx, http.MethodPut, api.VhostPath(name), body, nil); err != nil {
+		return err
+	}
+	ui.WarnOfBlanks(c, name)
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q was created; %s may do everything in it", name, a.User)
+}
+
+func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	if err := a.Do(ctx, http.MethodDelete, api.VhostPath(name), nil, nil); err != nil {
+		return exit.IfNotFound(err, cmp.Or(ui.BlanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
+	}
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q was deleted with everything in it", name)
+}
+
+func yesFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (without a terminal, the command never asks)"}
+}
+
+// confirm asks for confirmation if there is a terminal and --yes is not set.
+func confirm(c *cli.Context, question string, args ...any) error {
+	if c.Bool("yes") || !canAsk(c) || agrees(c, fmt.Sprintf(question, args...)) {
+		return nil
+	}
+	return exit.Errorf(exit.Interrupted, "", "nothing was deleted")
+}
+
+// canAsk reports whether a user at a terminal can answer a question.
+func canAsk(c *cli.Context) bool {
+	return ui.IsTerminal(c.App.Reader) && ui.IsTerminal(c.App.ErrWriter)
+}
+
+// agrees asks a question, and reports whether the answer is yes.
+func agrees(c *cli.Context, question string) bool {
+	_, _ = fmt.Fprint(c.App.ErrWriter, question)
+	answer, _ := files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
+}

@@ -1,0 +1,79 @@
+package apicommands
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// threeBrokers returns an idle cluster in which b2 and b3 have the given state.
+func threeBrokers(state string) apitypes.Cluster {
+	return viewOf(0,
+		apitypes.Broker{Name: "b2", Number: 2, State: state, Running: true, MayStop: true},
+		apitypes.Broker{Name: "b3", Number: 3, State: state, Running: true, MayStop: true})
+}
+
+func TestStatusExplainsBlockedChanges(t *testing.T) {
+	for want, change := range map[string]func(*apitypes.Cluster){
+		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to stop waiting: mirrormq drain b3": func(v *apitypes.Cluster) {
+			v.Groups[0].Rebalance = &apitypes.Rebalance{To: []string{"b2", "b3"}}
+			v.Groups[0].Mirrors = []apitypes.Mirror{{Name: "b2", Heard: true}, {Name: "b3"}}
+		},
+		"group 2 has no majority, and can't move: start b2, b3": func(v *apitypes.Cluster) {
+			v.RebalancesLeft, v.Groups[0].Leader, v.Brokers[1].Running, v.Brokers[2].Running = 1, "", false, false
+		},
+		"b3 can't join while it is down: start it, or mirrormq remove b3": func(v *apitypes.Cluster) {
+			v.Brokers[2].State, v.Brokers[2].Running = "joining", false
+		},
+		"the change may need b2, which is down: start it": func(v *apitypes.Cluster) {
+			v.Brokers[2].State, v.Brokers[2].Leaves, v.Brokers[1].Running = "draining", true, false
+		},
+		"the change may need b3, which is down: start it": func(v *apitypes.Cluster) {
+			v.Copies, v.Groups[0].Members, v.Brokers[2].Running = 3, []string{"b1", "b2"}, false
+		},
+	} {
+		v := threeBrokers("active")
+		change(&v)
+		var out strings.Builder
+		if err := printCluster(&out, &v, nil, time.Now(), 0); err != nil || !strings.Contains(out.String(), "Waiting      "+want) {
+			t.Errorf("want output that contains %q, got error %v and output: %s", want, err, out.String())
+		}
+	}
+}
+
+// The fake API behaves like release 0.2.0: it reports that both drained brokers may be stopped.
+func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
+	t.Parallel()
+	f := &changingCluster{views: []apitypes.Cluster{threeBrokers("draining")}}
+	p := clitest.Start(t, "drain", "b2", "--api", f.serve(t))
+	p.Stderr.WaitFor(t, "b2 can't be stopped while b3 is drained, since no majority would be left: when b3 is up, mirrormq drain b3 --undo")
+	f.mu.Lock()
+	f.views[0].Brokers[2].State = "active"
+	f.mu.Unlock()
+	p.Stderr.WaitFor(t, "b2 may be stopped")
+}
+
+func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
+	t.Parallel()
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("the silent broker got %s %s, want no request that it could execute later", r.Method, r.URL)
+			return
+		}
+		<-r.Context().Done()
+	}))
+	defer silent.Close()
+	alone := threeBrokers("active")
+	alone.Groups[0].Kind, alone.Groups[0].Leader, alone.Brokers[1].Running, alone.Brokers[2].Running = "topology", "", false, false
+	cutOff := (&changingCluster{views: []apitypes.Cluster{alone}, code: http.StatusServiceUnavailable}).serve(t)
+	well := (&changingCluster{views: []apitypes.Cluster{viewOf(0)}}).serve(t)
+	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no longer a member")
+	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
+	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "can't reach a majority")
+}

@@ -1,0 +1,55 @@
+package sockets
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/host/machine"
+)
+
+const (
+	// filesOfLog is the maximum number of file descriptors that the log, the data directory and the
+	// listeners use. filesOfPeer is the maximum for the links to one other broker.
+	filesOfLog, filesOfPeer = 192, 32
+	// connectionBytes is the memory used by a connection with one idle channel.
+	connectionBytes = 16 << 10
+	// fewestByMemory is a floor: a small memory limit never lowers the connection limit below it.
+	fewestByMemory = 1024
+	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open. The server
+	// thus reaches its own limit first, and can choose which sockets to close.
+	maxHTTPSockets = 272
+)
+
+// Shares says how many sockets clients may have open.
+type Shares struct {
+	Connections int // AMQP connections that have logged in
+	AMQP        int // logged-in connections, plus AMQP sockets that are opening or closing
+	HTTP        int
+}
+
+// ShareFiles divides this process's file descriptors among its log, its peers and its clients.
+// memory is the broker's memory limit in bytes. wanted is the configured maximum number of
+// connections (0 if none is configured).
+func ShareFiles(peers int, memory int64, wanted int) (Shares, error) {
+	const usualLimit = 1024 // for systems that don't report a limit
+	return shareFiles(cmp.Or(uint64(max(machine.FileLimit(), 0)), usualLimit), peers, memory, wanted)
+}
+
+func shareFiles(files uint64, peers int, memory int64, wanted int) (Shares, error) {
+	all := int(min(files, 1<<24))
+	own := filesOfLog + peers*filesOfPeer
+	left := all - min(own, all/2)
+	s := Shares{HTTP: min(max(left/8, 4), maxHTTPSockets)}
+	opening := min(max(left/16, 4), 1024)
+	room := max(left-s.HTTP-opening, 1)
+	switch {
+	case wanted > room:
+		return s, fmt.Errorf("max connections %d: of the %d files that this process may open, %d can be connections; raise the limit (ulimit -n, LimitNOFILE of systemd)", wanted, all, room)
+	case wanted > 0:
+		s.Connections = wanted
+	default:
+		s.Connections = min(room, max(int(memory/connectionBytes), fewestByMemory))
+	}
+	s.AMQP = s.Connections + opening
+	return s, nil
+}

@@ -1,0 +1,48 @@
+package apitypes
+
+// The reasons why a queue or an exchange may need an operator, most urgent first.
+const (
+	ReasonUnavailable    = "unavailable"
+	ReasonDiscarding     = "discarding"
+	ReasonBrokenExchange = "broken_dead_letter_exchange"
+	ReasonNearLimit      = "near_limit"
+	ReasonUnroutable     = "unroutable" // the only reason that concerns exchanges
+	ReasonStuckConsumers = "stuck_consumers"
+	ReasonRedeliveryLoop = "redelivery_loop"
+	ReasonGrowing        = "growing"
+	ReasonNoConsumers    = "no_consumers"
+	ReasonOldMessages    = "old_messages"
+)
+
+// Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
+type Attention struct {
+	Reason string `json:"reason"`
+	Advice string `json:"advice"` // tells the operator what to do
+	Count  int    `json:"count"`  // the number of cases; Cases may hold fewer
+	Cases  []Case `json:"cases"`  // those with the most messages first
+}
+
+// Case is a queue, a consumer or an exchange that needs attention.
+type Case struct {
+	Vhost string `json:"vhost"`
+	Queue string `json:"queue,omitempty"`
+	// Exchange and RoutingKey come from a recent unroutable message, or from a queue's dead-letter
+	// settings. Both may be empty strings.
+	Exchange   *string `json:"exchange,omitempty"`
+	RoutingKey *string `json:"routing_key,omitempty"`
+	// Channel belongs to the client that holds, returns or publishes the messages. ConsumerTag is empty
+	// if the client uses basic.get, or if the consumer was cancelled.
+	Channel     *ChannelDetails `json:"channel_details,omitempty"`
+	ConsumerTag string          `json:"consumer_tag,omitempty"`
+	// Messages counts the messages that the queue has or has lately discarded, that the consumer holds, or
+	// that reached no queue.
+	Messages uint64 `json:"messages,omitempty"`
+	Returns  uint32 `json:"returns,omitempty"` // how often one message was returned to the queue
+	Age      int64  `json:"age,omitempty"`     // for how long the broker has seen the case, in ms
+	// Cause is the name of a figures.Discard: why messages are discarded, or why dead letters would be.
+	Cause       string `json:"cause,omitempty"`
+	DeadLetters bool   `json:"dead_letters,omitempty"` // the queue receives dead letters
+}
+
+// ClientCases holds the cases that only a client's own broker can see, by reason.
+type ClientCases map[string][]Case

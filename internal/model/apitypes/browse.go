@@ -1,0 +1,60 @@
+package apitypes
+
+// Browsed lists messages without delivering them. It is a MirrorMQ extension.
+type Browsed struct {
+	Messages []BrowsedMessage `json:"messages"`
+	Looked   int              `json:"looked_at"` // how many messages were examined
+	Next     *string          `json:"next"`      // value of "after" for the next request; null at the end
+}
+
+// BrowsedMessage is a message in its queue. Its id is a string, since JSON numbers may lose
+// precision.
+type BrowsedMessage struct {
+	ID          string `json:"id"`
+	State       string `json:"state"` // "ready", "unacknowledged" or "delayed"
+	Redelivered bool   `json:"redelivered"`
+	Deliveries  uint32 `json:"delivery_count"`
+	Age         *int64 `json:"age"`              // in milliseconds; null if unknown
+	Due         int64  `json:"due_at,omitempty"` // of a delayed message, in ms since 1970
+	Exchange    string `json:"exchange"`
+	RoutingKey  string `json:"routing_key"`
+	Properties  any    `json:"properties"`
+	Size        int    `json:"payload_bytes"`
+	Payload     string `json:"payload"`
+	Encoding    string `json:"payload_encoding"` // "string" or "base64"
+}
+
+// Moved is the result of moving one batch of messages. It is a MirrorMQ extension.
+type Moved struct {
+	Moved        int     `json:"moved"`
+	WithoutQueue int     `json:"without_queue"` // not moved: no target queue
+	Refused      int     `json:"refused"`       // not moved: the target queue is full
+	Looked       int     `json:"looked_at"`
+	Next         *string `json:"next"`  // value of "after" for the next request; null at the end
+	Until        string  `json:"until"` // the last selected id; pass it with the next request
+}
+
+// DelayedRequest selects delayed messages to cancel or release. It is a MirrorMQ extension.
+type DelayedRequest struct {
+	IDs   []string `json:"ids,omitempty"`
+	Match string   `json:"match,omitempty"`
+	All   bool     `json:"all,omitempty"`
+	After string   `json:"after,omitempty"`
+	Until string   `json:"until,omitempty"`
+}
+
+// SelectsOneWay reports whether exactly one of IDs, Match and All is set. An empty list or text must
+// never select all messages.
+func (r *DelayedRequest) SelectsOneWay() bool {
+	if len(r.IDs) > 0 {
+		return r.Match == "" && !r.All
+	}
+	return r.All == (r.Match == "")
+}
+
+// DelaysEnded is the result of cancelling or releasing one batch of delayed messages.
+type DelaysEnded struct {
+	Messages uint64  `json:"messages"`
+	Next     *string `json:"next"`  // value of "after" for the next request; null at the end
+	Until    string  `json:"until"` // pass it with the next request, so that later publishes stay
+}

@@ -1,0 +1,163 @@
+package apitypes
+
+import (
+	"fmt"
+	"time"
+)
+
+// Cluster is the responding broker's view of the cluster.
+type Cluster struct {
+	Name      string `json:"name"` // the responding broker's name
+	AckQuorum string `json:"ack_quorum"`
+
+	Brokers    []Broker       `json:"brokers"`
+	Groups     []ClusterGroup `json:"groups"`
+	Promotions []Promotion    `json:"promotions"` // newest first
+
+	// Copies is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
+	Copies int `json:"copies,omitempty"`
+	// RebalancesLeft counts the copies of queue groups that must still move to balance the cluster.
+	RebalancesLeft int `json:"moves_left"`
+	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
+	// while the old group forwards the remaining messages.
+	QueuesRelocating int `json:"queues_moving"`
+
+	FormatLevel       uint64 `json:"format_level"`
+	PromotionsTotal   uint64 `json:"promotions_total"`
+	PromotionsUnclean uint64 `json:"promotions_unclean"`
+
+	ClusterName string `json:"-"`
+	ID          uint64 `json:"-"` // chosen at random when the cluster was created
+}
+
+// PermanentID returns the ID in the form that RabbitMQ's tools show.
+func (c *Cluster) PermanentID() string { return fmt.Sprintf("mirrormq-cluster-id-%016x", c.ID) }
+
+// Broker is a member of the cluster.
+type Broker struct {
+	Name    string    `json:"name"`
+	Address string    `json:"address,omitempty"`
+	Running bool      `json:"running"`
+	Since   time.Time `json:"since"`
+	// Number identifies the broker and is never reused. State is joining, active, draining or
+	// removed. Both are absent at format level 0.
+	Number uint64 `json:"number,omitempty"`
+	State  string `json:"state,omitempty"`
+	// The Leaves flag is set if the broker will be removed once it is drained.
+	Leaves bool `json:"leaves,omitempty"`
+	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is what that count will be
+	// after rebalancing. Leads counts the groups that the broker leads, including the topology.
+	Copies      int `json:"copies"`
+	CopiesAhead int `json:"copies_ahead"`
+	Leads       int `json:"leads"`
+	// MayStop is set if stopping the broker causes no interruption. For that, the broker must lead no
+	// group. Also, in each of its groups, a majority of the members must be other brokers that are caught
+	// up and not drained.
+	MayStop bool `json:"may_stop"`
+	// DataLost is set if the broker came back without its data and is excluded from the cluster.
+	DataLost bool `json:"data_lost,omitempty"`
+	// DeadLink names a link that the responding broker can't open to this member: "beats", "replication",
+	// "gateway" or "transfer". In that case Running is false, although the member is alive.
+	DeadLink string `json:"dead_link,omitempty"`
+	// Detour names the broker that relays messages while the direct path from the responding broker
+	// to this broker is cut.
+	Detour string `json:"detour,omitempty"`
+	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk".
+	Alarm string `json:"alarm,omitempty"`
+}
+
+// ClusterGroup is a group with its members.
+type ClusterGroup struct {
+	Group
+	Kind      string     `json:"kind"` // topology or queues
+	Preferred string     `json:"preferred_leader"`
+	Members   []string   `json:"members"` // the preferred leader first
+	LastTerm  uint64     `json:"last_term"`
+	Lag       uint64     `json:"lag"`
+	Mirrors   []Mirror   `json:"mirrors"` // empty if another broker leads the group
+	Rebalance *Rebalance `json:"moves,omitempty"`
+	// Fixed is set if an operator has chosen the members.
+	Fixed bool `json:"fixed,omitempty"`
+
+	Floor   uint64        `json:"-"` // the index up to which entries are no longer kept
+	Latency time.Duration `json:"-"` // recent latency of the entries that this broker wrote as leader
+}
+
+// Rebalance lists the brokers that are giving up their copy of a queue group, and those getting one.
+type Rebalance struct {
+	From []string `json:"from"`
+	To   []string `json:"to"`
+}
+
+// Mirror is the leader's view of another copy of a group.
+type Mirror struct {
+	Name   string `json:"name"`
+	Match  uint64 `json:"match"` // the last index of the leader's log that the mirror has on disk
+	Lag    uint64 `json:"lag"`
+	Heard  bool   `json:"heard"`  // the mirror responded recently
+	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
+}
+
+// Promotion is one change of a group's leader.
+type Promotion struct {
+	Group      uint32     `json:"group"`
+	When       time.Time  `json:"when"`
+	From       string     `json:"from"`
+	To         string     `json:"to"`
+	Term       uint64     `json:"term"`
+	Reason     string     `json:"reason"`
+	Clean      bool       `json:"clean"` // false if a confirmed message may have been lost
+	Leaderless float64    `json:"leaderless_ms"`
+	Positions  []Position `json:"positions"` // best first
+}
+
+// Position is one broker's log position at a leader election.
+type Position struct {
+	Broker  string `json:"broker"`
+	Term    uint64 `json:"term"`
+	Index   uint64 `json:"index"`
+	Promise bool   `json:"promise"` // the broker accepts no more entries from older leaders
+	Unfit   bool   `json:"unfit"`   // the broker was stopping, or its log was stalled
+}
+
+// Transferred is the response to POST /api/cluster/transfer. It names the new leader.
+type Transferred struct {
+	Group  uint32 `json:"group"`
+	Leader string `json:"leader"`
+}
+
+// Member is the request and response for replacing, draining, undraining or removing a broker.
+type Member struct {
+	Broker string `json:"broker"`
+}
+
+// ClusterSettings is the request and response of POST /api/cluster/settings. Omitted settings stay
+// unchanged.
+type ClusterSettings struct {
+	Copies int `json:"copies,omitempty"`
+	Groups int `json:"groups,omitempty"`
+}
+
+// GroupPlace is the request and response of POST /api/cluster/place. It assigns a queue group to
+// brokers, leader first. If Brokers is empty, the cluster chooses them.
+type GroupPlace struct {
+	Group   uint32   `json:"group"`
+	Brokers []string `json:"brokers"`
+}
+
+// Relocation is the request and response of POST /api/cluster/move. Group is the queue's target
+// group.
+type Relocation struct {
+	Vhost string `json:"vhost"`
+	Queue string `json:"queue"`
+	Group uint32 `json:"group"`
+}
+
+// Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
+// broker. The response repeats the request without the secret.
+type Opening struct {
+	Backbone string `json:"backbone"`
+	Secret   string `json:"cluster_secret,omitempty"`
+	Copies   int    `json:"copies,omitempty"`
+	Groups   int    `json:"groups,omitempty"`
+}

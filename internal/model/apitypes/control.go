@@ -1,0 +1,29 @@
+package apitypes
+
+import "log/slog"
+
+// Settings holds changes to the settings of the broker that answers the request. They last until that
+// broker restarts. A zero field changes nothing. Settings is a MirrorMQ extension.
+type Settings struct {
+	MemoryLimit   *Size       `json:"memory_limit,omitempty"`
+	DiskFreeLimit *Size       `json:"disk_free_limit,omitempty"`
+	LogLevel      *slog.Level `json:"log_level,omitempty"`
+	Clients       Clients     `json:"clients,omitempty"`
+}
+
+// Size is the sum of a number of bytes and a multiple of the broker's memory.
+type Size struct {
+	Bytes    int64   `json:"bytes,omitempty"`
+	OfMemory float64 `json:"of_memory,omitempty"`
+}
+
+// Clients says which AMQP clients a broker serves. In every state, the broker keeps its copies of the
+// cluster's data up to date.
+type Clients string
+
+// The states of a broker towards its clients.
+const (
+	ClientsServed    Clients = "served"
+	ClientsSuspended Clients = "suspended" // the AMQP ports are closed; open connections go on
+	ClientsStopped   Clients = "stopped"   // the connections are closed too, and the broker is not ready
+)

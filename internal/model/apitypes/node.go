@@ -1,0 +1,85 @@
+package apitypes
+
+import "time"
+
+// Node describes the responding broker.
+type Node struct {
+	Name          string   `json:"name"`
+	Type          string   `json:"type"`
+	Running       bool     `json:"running"`
+	Processors    int      `json:"processors"`
+	Uptime        int64    `json:"uptime"` // ms
+	PID           string   `json:"os_pid"`
+	MemoryUsed    int64    `json:"mem_used"`
+	MemoryLimit   int64    `json:"mem_limit"`
+	MemoryAlarm   bool     `json:"mem_alarm"`
+	DiskFree      int64    `json:"disk_free"`
+	DiskFreeLimit int64    `json:"disk_free_limit"`
+	DiskAlarm     bool     `json:"disk_free_alarm"`
+	FilesUsed     int      `json:"fd_used"`
+	FilesTotal    int      `json:"fd_total"`
+	SocketsUsed   int      `json:"sockets_used"`
+	SocketsTotal  int      `json:"sockets_total"`
+	DataDirectory string   `json:"db_dir"`
+	Partitions    []string `json:"partitions"`
+	Version       string   `json:"version"` // MirrorMQ extension
+	Goroutines    int      `json:"goroutines"`
+	Log           *Log     `json:"log"`    // MirrorMQ extension
+	Groups        []Group  `json:"groups"` // MirrorMQ extension
+	NodeBasics
+
+	Started         time.Time  `json:"-"`
+	Listeners       []Listener `json:"-"`
+	CertificateEnds time.Time  `json:"-"` // the earliest expiry of the listeners' certificates; zero without TLS
+}
+
+// NodeBasics holds fields that RabbitMQ's tools require in a node. Their values are the same for
+// every broker.
+type NodeBasics struct {
+	RatesMode    string   `json:"rates_mode"`
+	Plugins      []string `json:"enabled_plugins"`
+	BeingDrained bool     `json:"being_drained"`
+	RunQueue     int      `json:"run_queue"`
+	Processes    int      `json:"proc_total"`
+	Compatible   string   `json:"rabbitmq_version"`
+}
+
+// Peer is one broker's view of another. Some fields are always zero, and are included only because
+// tools require them. Clients may decode a Peer as a Node, whose other fields are then zero.
+type Peer struct {
+	Name          string `json:"name"`
+	Type          string `json:"type"`
+	Running       bool   `json:"running"`
+	Uptime        int64  `json:"uptime"` // ms since the peer became reachable
+	MemoryAlarm   bool   `json:"mem_alarm"`
+	DiskAlarm     bool   `json:"disk_free_alarm"`
+	Processors    int    `json:"processors"`      // 0
+	PID           string `json:"os_pid"`          // "0"
+	MemoryLimit   int64  `json:"mem_limit"`       // 0
+	DiskFreeLimit int64  `json:"disk_free_limit"` // 0
+	FilesTotal    int    `json:"fd_total"`        // 0
+	NodeBasics
+}
+
+// Log describes the write-ahead log.
+type Log struct {
+	DiskBytes   int64  `json:"disk_bytes"`
+	LiveBytes   int64  `json:"live_bytes"`
+	Segments    int    `json:"segments"`
+	Compactions uint64 `json:"compactions"`
+	Fsyncs      uint64 `json:"fsyncs"`
+}
+
+// RoleNone is the role of a broker that has no copy of a group.
+const RoleNone = "none"
+
+// Group is one replicated log as the broker sees it; its numbers are raft's terms and indexes.
+type Group struct {
+	ID      uint32 `json:"id"`
+	Role    string `json:"role"` // "leader", "follower", "candidate", "learner" or RoleNone
+	Leader  string `json:"leader"`
+	Term    uint64 `json:"term"`
+	Commit  uint64 `json:"commit"`
+	Applied uint64 `json:"applied"`
+	Last    uint64 `json:"last"`
+}

@@ -1,0 +1,40 @@
+// Package backupfile writes and reads the backup format: one stream with a cluster's topology and the
+// messages of its durable queues. It does not depend on the broker, so the command line can use it
+// to check a file. Making and restoring backups is the job of the broker's package "backups".
+//
+// A stream is written and read in one pass, in constant memory except for the topology. Cumulative
+// checksums and an end mark detect truncation and corruption, and errors give the offset.
+//
+// # Format
+//
+//	backup  = "MQBACKUP" | version(1) | section…
+//	section = kind(1) | size(4) | sum(4) | payload | sum(4)
+//
+//	kind 1 head      Head as JSON; later versions may add fields
+//	     2 topology  one piece of a checkpoint of package topology
+//	     3 messages  some messages of one group, in queue order
+//	     4 end       messages(v) | bytes(v): the message count and the total content size
+//	     5 broken    text: why the backup failed; written instead of the end section
+//	   128 BCC       size(v) | entry.Keys, for each message of the next section;
+//	                 written only if one of these messages has BCC keys
+//
+//	message = copies(v) | copy… | size(v) | content
+//	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires |
+//	          due time in Unix milliseconds(v), if it is delayed | returns(v), if they are counted
+//	flags:    1 the message may have been delivered; 2 it waits to be dead-lettered; 4 it expires;
+//	          8 it is delayed; 16 the delay is the pause before a retry; 32 its returns are counted
+//
+// The version is 2 if the backup needs the flags from 8 on, and 1 otherwise.
+//
+// (n) is a little-endian integer of n bytes, and (v) is an unsigned varint. A sum is the CRC-32C of
+// all preceding bytes except earlier sums. There is one head, then the topology, then messages.
+// A message has one "copy" for each queue that holds it, and refers to the queues by their ids in the
+// topology. If the topology lacks an id, that queue was deleted during the backup. The content is an
+// encoded entry.Content without BCC keys.
+//
+// A message without copies carries deduplication keys if its content has the exchange "keys". The
+// content's routing key is then an encoded queue.SeenKeys. Older releases skip such a message.
+//
+// Later releases can read these format versions. A new kind, flag or head field needs a new format
+// version only if readers must not ignore it. Readers may skip sections whose kind is 128 or higher.
+package backupfile

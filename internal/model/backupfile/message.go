@@ -1,0 +1,112 @@
+package backupfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Message is a message's content and its state in each queue that holds it.
+type Message struct {
+	Copies  []Copy
+	Content []byte // an encoded entry.Content
+}
+
+// Copy is a message's state in one queue.
+type Copy struct {
+	Queue      entry.QueueID
+	Deliveries uint32 // how often the message was requeued
+	// Redelivered is true if the message may have been delivered before. Copy.Dropped is true if the
+	// message is waiting to be dead-lettered.
+	Redelivered, Dropped bool
+	// Expires is true if the message has a TTL. Copy.Left is then the remaining time.
+	Expires bool
+	Left    time.Duration
+	// Due is when a delayed message becomes ready, in Unix milliseconds of the calendar, or 0. Copy.Retry
+	// is true if the message waits for a retry. Otherwise the message has not been ready yet, and
+	// Copy.Left starts at the due time.
+	Due   int64
+	Retry bool
+	// Acquired counts all returns of the message, if its queue keeps that count: see queue.RetryState.
+	Acquired uint16
+}
+
+const (
+	flagRedelivered = 1 << iota
+	flagDropped
+	flagExpires
+	flagDelayed
+	flagRetry
+	flagAcquired
+)
+
+// AppendMessage appends the encoding of m to dst.
+func AppendMessage(dst []byte, m *Message) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(m.Copies)))
+	for i := range m.Copies {
+		c := &m.Copies[i]
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(c.Queue))
+		flags := byte(0)
+		for bit, is := range []bool{c.Redelivered, c.Dropped, c.Expires, c.Due != 0, c.Retry, c.Acquired > 0} {
+			if is {
+				flags |= 1 << bit
+			}
+		}
+		dst = binary.AppendUvarint(append(dst, flags), uint64(c.Deliveries))
+		if c.Expires {
+			dst = binary.AppendUvarint(dst, uint64(c.Left.Milliseconds()))
+		}
+		if c.Due != 0 {
+			dst = binary.AppendUvarint(dst, uint64(c.Due))
+		}
+		if c.Acquired > 0 {
+			dst = binary.AppendUvarint(dst, uint64(c.Acquired))
+		}
+	}
+	return append(binary.AppendUvarint(dst, uint64(len(m.Content))), m.Content...)
+}
+
+var errMessage = errors.New("a malformed message")
+
+// cutMessage decodes the first message of b into m. m.Content aliases b.
+func cutMessage(b []byte, m *Message) (rest []byte, err error) {
+	number := func() uint64 {
+		n, w := binary.Uvarint(b)
+		if w <= 0 {
+			err, b = errMessage, nil
+			return 0
+		}
+		b = b[w:]
+		return n
+	}
+	m.Copies = m.Copies[:0]
+	for copies := number(); copies > 0 && err == nil; copies-- {
+		if len(b) < 9 {
+			return nil, errMessage
+		}
+		c, flags := Copy{Queue: entry.QueueID(binary.LittleEndian.Uint64(b))}, b[8]
+		b = b[9:]
+		c.Redelivered, c.Dropped, c.Expires = flags&flagRedelivered != 0, flags&flagDropped != 0, flags&flagExpires != 0
+		c.Deliveries = uint32(min(number(), math.MaxUint16-1))
+		if c.Expires {
+			c.Left = time.Duration(min(number(), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
+		}
+		if flags&flagDelayed != 0 {
+			c.Due = int64(min(number(), math.MaxInt64))
+			c.Retry = c.Due != 0 && flags&flagRetry != 0
+		}
+		if flags&flagAcquired != 0 {
+			c.Acquired = uint16(min(number(), math.MaxUint16))
+		}
+		m.Copies = append(m.Copies, c)
+	}
+	size := number()
+	if err != nil || size > uint64(len(b)) {
+		return nil, errMessage
+	}
+	m.Content = b[:size]
+	return b[size:], nil
+}

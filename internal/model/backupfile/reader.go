@@ -1,0 +1,132 @@
+package backupfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Reader reads a backup. It checks each part before returning that part.
+type Reader struct {
+	Head     Head
+	Topology *topology.State
+
+	sections sectionReader
+	rest     []byte // unread messages of the current section
+	bcc      []byte // the BCC keys of the unread messages, if any
+	counts   counts
+	err      error // once set, Next keeps returning this error
+}
+
+// NewReader reads a backup up to its first message.
+//
+// Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
+func NewReader(r io.Reader) (*Reader, error) {
+	b := &Reader{sections: sectionReader{r: r}}
+	if err := b.sections.begin(); err != nil {
+		return nil, err
+	}
+	k, payload, err := b.next()
+	if err != nil {
+		return nil, err
+	}
+	if k != kindHead || json.Unmarshal(payload, &b.Head) != nil {
+		return nil, b.sections.damaged(0, "it has no head")
+	}
+	var state bytes.Buffer
+	for {
+		if k, payload, err = b.next(); err != nil {
+			return nil, err
+		}
+		if k != kindTopology {
+			break
+		}
+		state.Write(payload)
+	}
+	if b.Topology, err = topology.Restore(&state); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	b.take(k, payload)
+	return b, nil
+}
+
+// Read returns the number of bytes read so far.
+func (r *Reader) Read() int64 { return r.sections.at }
+
+// Next reads the next message into m, which is valid until the next call. It returns io.EOF after
+// verifying the end mark. Other errors are the same as for NewReader.
+func (r *Reader) Next(m *Message) error {
+	for len(r.rest) == 0 {
+		if r.err != nil {
+			return r.err
+		}
+		k, payload, err := r.next()
+		if r.err = err; err == nil {
+			r.take(k, payload)
+		}
+	}
+	var err error
+	if r.rest, err = cutMessage(r.rest, m); err == nil {
+		r.counts.add(m)
+		r.bcc, err = joinBCC(r.bcc, m)
+	}
+	if err != nil {
+		r.err = r.sections.damaged(r.sections.at, "preceded by "+err.Error())
+		return r.err
+	}
+	return nil
+}
+
+// next returns the next required section. It skips optional sections, whose kind is kindsToSkip or
+// above, but stores any BCC keys that they contain.
+func (r *Reader) next() (k kind, payload []byte, err error) {
+	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
+		if k == kindBCC {
+			r.bcc = bytes.Clone(payload)
+		}
+		k, payload, err = r.sections.next()
+	}
+	if err == nil && k == kindBroken {
+		err = fmt.Errorf("%w: %s", ErrBroken, payload)
+	}
+	return k, payload, err
+}
+
+// take processes a section of messages, or the end section.
+func (r *Reader) take(k kind, payload []byte) {
+	switch k {
+	case kindMessages:
+		r.rest = payload
+	case kindEnd:
+		r.err = r.end(payload)
+	default:
+		r.err = r.sections.damaged(r.sections.at, fmt.Sprintf("preceded by an unexpected section of kind %d", k))
+	}
+}
+
+func (r *Reader) end(payload []byte) error {
+	messages, n := binary.Uvarint(payload)
+	size, _ := binary.Uvarint(payload[max(n, 0):])
+	if found := (counts{messages, size}); found != r.counts {
+		return r.sections.damaged(r.sections.at, fmt.Sprintf("%d messages were written, but %d were found", messages, r.counts.messages))
+	}
+	if err := r.sections.atEnd(); err != nil {
+		return err
+	}
+	return io.EOF
+}
+
+// IsFault reports whether err means that the stream is not a complete, readable backup.
+func IsFault(err error) bool {
+	for _, fault := range []error{ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken} {
+		if errors.Is(err, fault) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,78 @@
+package backupfile
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// Summary describes the contents of a backup.
+type Summary struct {
+	Head
+	Size      int64   `json:"size"` // the stream's length in bytes
+	Vhosts    int     `json:"vhosts"`
+	Exchanges int     `json:"exchanges"`
+	Bindings  int     `json:"bindings"`
+	Users     int     `json:"users"`
+	Queues    []Queue `json:"queues"` // sorted by vhost and name
+}
+
+// Queue is a queue of a backup.
+type Queue struct {
+	Vhost    string `json:"vhost"`
+	Name     string `json:"name"`
+	Messages uint64 `json:"messages"`
+	Bytes    uint64 `json:"bytes"`
+}
+
+// Summarize reads the rest of a backup. A nil error means that the backup is intact. The callback is
+// called with the number of messages read so far.
+func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
+	s := &Summary{Head: r.Head, Users: len(r.Topology.Users())}
+	byID := make(map[entry.QueueID]*Queue)
+	for _, v := range r.Topology.Vhosts() {
+		s.Vhosts++
+		s.Bindings += len(r.Topology.Bindings(v.Name))
+		for _, x := range r.Topology.Exchanges(v.Name) {
+			if !x.Predeclared {
+				s.Exchanges++
+			}
+		}
+	}
+	for _, q := range r.Topology.AllQueues() {
+		byID[q.ID] = &Queue{Vhost: q.Vhost, Name: q.Name}
+	}
+	s.Messages, s.Bytes = 0, 0 // Recount, leaving out queues that were deleted during the backup.
+	var m Message
+	for {
+		err := r.Next(&m)
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		for i := range m.Copies {
+			if q := byID[m.Copies[i].Queue]; q != nil {
+				q.Messages++
+				q.Bytes += uint64(len(m.Content))
+				s.Messages++
+				s.Bytes += uint64(len(m.Content))
+			}
+		}
+		progress(r.counts.messages)
+	}
+	s.Queues, s.Size = make([]Queue, 0, len(byID)), r.Read()
+	for _, q := range byID {
+		s.Queues = append(s.Queues, *q)
+	}
+	slices.SortFunc(s.Queues, func(a, b Queue) int {
+		if by := strings.Compare(a.Vhost, b.Vhost); by != 0 {
+			return by
+		}
+		return strings.Compare(a.Name, b.Name)
+	})
+	return s, nil
+}

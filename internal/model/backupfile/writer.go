@@ -1,0 +1,122 @@
+package backupfile
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Head describes a backup.
+type Head struct {
+	Created time.Time `json:"created"`
+	// Version and Broker are the release and name of the broker that made the backup.
+	Version string `json:"version"`
+	Broker  string `json:"broker"`
+	// Vhost and Queue are set if the backup covers only one vhost or queue.
+	Vhost *string `json:"vhost,omitempty"`
+	Queue *string `json:"queue,omitempty"`
+	// Messages is the total number of messages, and Head.Bytes is the size of their contents. A message
+	// counts once for each queue that holds it.
+	Messages uint64 `json:"messages"`
+	Bytes    uint64 `json:"bytes"`
+	// Delayed is how many of those messages have a due time. Head.Returned is how many have Copy.Acquired.
+	Delayed  uint64 `json:"delayed,omitempty"`
+	Returned uint64 `json:"returned,omitempty"`
+	// LeftOut is the number of queues that the backup omits: exclusive and other in-memory queues.
+	LeftOut int `json:"left_out,omitempty"`
+}
+
+// version returns the oldest format version that can hold the backup. An older release must refuse a
+// backup with delayed messages, because that release would deliver them early.
+func (h *Head) version() byte {
+	if h.Delayed > 0 || h.Returned > 0 {
+		return backupVersion
+	}
+	return 1
+}
+
+// Writer writes a backup. Call NewWriter, then the method Messages any number of times, and finally
+// either End or Break.
+type Writer struct {
+	sections sectionWriter
+	counts   counts
+}
+
+// counts holds the totals of the messages written or read. A message counts once for each of its queues.
+type counts struct{ messages, bytes uint64 }
+
+func (c *counts) add(m *Message) {
+	c.messages += uint64(len(m.Copies))
+	c.bytes += uint64(len(m.Copies) * len(m.Content))
+}
+
+// NewWriter begins a backup.
+func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
+	text, err := json.Marshal(head)
+	if err != nil {
+		return nil, err
+	}
+	b := &Writer{sections: sectionWriter{w: w}}
+	b.sections.begin(head.version())
+	if err := b.sections.write(kindHead, text); err != nil {
+		return nil, err
+	}
+	pieces := &pieceWriter{sections: &b.sections}
+	if err := state.Checkpoint(pieces); err != nil {
+		return nil, err
+	}
+	return b, pieces.flush()
+}
+
+// Messages writes the next encoded messages of one group.
+func (w *Writer) Messages(encoded []byte) error {
+	var m Message
+	hasBCC := false
+	for rest := encoded; len(rest) > 0; {
+		var err error
+		if rest, err = cutMessage(rest, &m); err != nil {
+			return fmt.Errorf("backup: %w", err)
+		}
+		hasBCC = m.CutBCC() != nil || hasBCC
+		w.counts.add(&m)
+	}
+	if hasBCC {
+		var keys []byte
+		encoded, keys = splitBCC(encoded)
+		if err := w.sections.write(kindBCC, keys); err != nil {
+			return err
+		}
+	}
+	return w.sections.write(kindMessages, encoded)
+}
+
+// End writes the end mark. A backup without it is invalid.
+func (w *Writer) End() error {
+	return w.sections.write(kindEnd, binary.AppendUvarint(binary.AppendUvarint(nil, w.counts.messages), w.counts.bytes))
+}
+
+// Break ends the backup as failed and records the reason.
+func (w *Writer) Break(why error) { _ = w.sections.write(kindBroken, []byte(why.Error())) }
+
+// pieceWriter splits the topology into sections.
+type pieceWriter struct {
+	sections *sectionWriter
+	piece    []byte
+}
+
+func (p *pieceWriter) Write(b []byte) (int, error) {
+	if p.piece = append(p.piece, b...); len(p.piece) < sectionBytes {
+		return len(b), nil
+	}
+	return len(b), p.flush()
+}
+
+func (p *pieceWriter) flush() error {
+	err := p.sections.write(kindTopology, p.piece)
+	p.piece = p.piece[:0]
+	return err
+}

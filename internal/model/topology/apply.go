@@ -1,0 +1,253 @@
+package topology
+
+import (
+	"maps"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// maxName is the maximum length of a name, which is an AMQP short string.
+const maxName = 255
+
+func validNames(names ...string) bool {
+	for _, name := range names {
+		if name == "" || len(name) > maxName {
+			return false
+		}
+	}
+	return true
+}
+
+type putVhost struct{ vhost Vhost }
+
+func (o putVhost) apply(s *State, _ *Effects) OpResult {
+	if !validNames(o.vhost.Name) {
+		return OpResult{Code: Invalid, Name: o.vhost.Name}
+	}
+	s.access++
+	if h := s.vhosts[o.vhost.Name]; h != nil {
+		h.Vhost = o.vhost
+		return OpResult{}
+	}
+	s.addVhost(o.vhost)
+	return OpResult{}
+}
+
+type deleteVhost struct{ name string }
+
+func (o deleteVhost) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.name]
+	if h == nil {
+		return OpResult{Code: Missing, Name: o.name}
+	}
+	s.access++
+	for _, x := range h.exchanges {
+		if !x.Predeclared {
+			fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
+		}
+	}
+	for _, q := range h.queues {
+		fx.QueuesDeleted = append(fx.QueuesDeleted, q)
+	}
+	for _, u := range s.users {
+		delete(u.permissions, o.name)
+		maps.DeleteFunc(u.topics, func(k topicKey, _ *topicPermission) bool { return k.vhost == o.name })
+	}
+	delete(s.vhosts, o.name)
+	fx.VhostsDeleted = append(fx.VhostsDeleted, o.name)
+	return OpResult{}
+}
+
+type declareExchange struct{ exchange Exchange }
+
+func (o declareExchange) apply(s *State, _ *Effects) OpResult {
+	e := o.exchange
+	h := s.vhosts[e.Vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: e.Vhost}
+	}
+	if old := h.exchanges[e.Name]; old != nil {
+		return OpResult{Code: Exists, Exchange: &old.Exchange}
+	}
+	if !validNames(e.Name) || kinds[e.EffectiveKind()] == noKind {
+		return OpResult{Code: Invalid, Name: e.Name}
+	}
+	e.Alternate = alternate(e.Arguments)
+	x := newExchange(e)
+	h.updateExchangePolicies(x)
+	h.exchanges[e.Name] = x
+	h.size += x.size()
+	return OpResult{Exchange: &x.Exchange}
+}
+
+type deleteExchange struct {
+	vhost, name string
+	ifUnused    bool
+}
+
+func (o deleteExchange) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.vhost}
+	}
+	x := h.exchanges[o.name]
+	switch {
+	case x == nil:
+		return OpResult{Code: Missing, Name: o.name}
+	case x.Predeclared:
+		return OpResult{Code: Refused, Name: o.name}
+	case o.ifUnused && len(x.out) > 0:
+		return OpResult{Code: InUse, Name: o.name}
+	}
+	h.removeExchange(x, fx)
+	return OpResult{Exchange: &x.Exchange}
+}
+
+type declareQueue struct{ queue *Queue }
+
+func (o declareQueue) apply(s *State, fx *Effects) OpResult {
+	q := o.queue
+	h := s.vhosts[q.Vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: q.Vhost}
+	}
+	if old := h.queues[q.Name]; old != nil {
+		return OpResult{Code: Exists, Queue: old}
+	}
+	if !validNames(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
+		return OpResult{Code: Invalid, Name: q.Name}
+	}
+	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {
+		return orphan
+	}
+	if full := s.CheckQueueLimit(q.Vhost, q.Name); full.Code != OK {
+		return full
+	}
+	if q.Exclusive {
+		q.Durable = false
+		if s.owned[q.Owner] == nil {
+			s.owned[q.Owner] = make(map[entry.QueueID]*Queue)
+		}
+		s.owned[q.Owner][q.ID] = q
+	}
+	s.ordinal++
+	q.ordinal = s.ordinal
+	q.in = new([]*binding)
+	q.policies = newPolicies(h.policies.of(q.Type, q.Name))
+	h.federated.noteQueue(q, q.Policies())
+	h.queues[q.Name] = q
+	h.size += q.size()
+	s.queues[q.ID] = q
+	s.inGroup[q.Group]++
+	fx.QueuesAdded = append(fx.QueuesAdded, q)
+	// The broker that declared the queue may not have seen all policies, or the current format level.
+	// So configure the queue again.
+	if s.hadPolicies || q.Type == "quorum" && s.formatLevel >= FeatureLevel {
+		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
+	}
+	return OpResult{Queue: q}
+}
+
+type deleteQueue struct {
+	vhost, name string
+	id          entry.QueueID
+}
+
+func (o deleteQueue) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.vhost}
+	}
+	q := h.queues[o.name]
+	if q == nil || o.id != 0 && o.id != q.ID {
+		return OpResult{Code: Missing, Name: o.name}
+	}
+	h.removeQueue(q, fx)
+	return OpResult{Queue: q}
+}
+
+type bind struct{ binding Binding }
+
+func (o bind) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.binding.Vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.binding.Vhost}
+	}
+	b, r := h.resolve(&o.binding)
+	if r.Code != OK {
+		return r
+	}
+	if len(b.key) > maxName || CheckBinding(&b.source.Exchange, &o.binding) != nil {
+		return OpResult{Code: Invalid, Name: b.source.Name}
+	}
+	if !h.bind(b) {
+		return OpResult{Code: Exists}
+	}
+	if q := h.queues[b.source.history]; q != nil {
+		fx.HistoriesBound = append(fx.HistoriesBound, q)
+	}
+	return OpResult{}
+}
+
+type unbind struct{ binding Binding }
+
+// apply returns Missing if there is nothing to unbind. As in RabbitMQ, that includes the case in
+// which the source or the destination does not exist.
+func (o unbind) apply(s *State, fx *Effects) OpResult {
+	h := s.vhosts[o.binding.Vhost]
+	if h == nil {
+		return OpResult{Code: NoVhost, Name: o.binding.Vhost}
+	}
+	wanted, r := h.resolve(&o.binding)
+	if r.Code == Refused {
+		return r
+	}
+	if r.Code != OK {
+		return OpResult{Code: Missing, Name: r.Name}
+	}
+	b := wanted.source.out[wanted.identity()]
+	if b == nil {
+		return OpResult{Code: Missing}
+	}
+	h.unbind(b, fx)
+	return OpResult{}
+}
+
+type deleteVolatile struct {
+	broker string
+	boot   uint64
+}
+
+func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
+	return s.removeAll(func(yield func(*Queue) bool) {
+		for _, q := range s.queues {
+			if q.Volatile() && q.Broker == o.broker && q.Boot != o.boot && !yield(q) {
+				return
+			}
+		}
+	}, fx)
+}
+
+type deleteOwned struct{ owner string }
+
+func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
+	if len(s.owned[o.owner]) == 0 {
+		return OpResult{Code: Missing, Name: o.owner}
+	}
+	return s.removeAll(maps.Values(s.owned[o.owner]), fx)
+}
+
+type deleteTransient struct{}
+
+func (deleteTransient) apply(s *State, fx *Effects) OpResult {
+	result := OpResult{Code: Missing}
+	for _, h := range s.vhosts {
+		for x := range maps.Values(h.exchanges) {
+			if !x.Durable {
+				h.removeExchange(x, fx)
+				result.Code = OK
+			}
+		}
+	}
+	return result
+}

@@ -1,0 +1,291 @@
+package topology
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+const (
+	checkpointMagic   = "MQTOPO"
+	checkpointVersion = 1
+	// maxRecord limits the size of a record. The limit is larger than any op that an AMQP frame can
+	// produce.
+	maxRecord = 16 << 20
+)
+
+// checkpointWriter writes a checkpoint's records.
+type checkpointWriter struct {
+	w       *bufio.Writer
+	records uint64
+	head    []byte // scratch buffer for a record's header
+	err     error  // the first error; never cleared
+}
+
+// record writes an encoded op, which starts with its code, as a record.
+func (w *checkpointWriter) record(op []byte, err error) {
+	if w.err != nil {
+		return
+	}
+	if w.err = err; err != nil {
+		return
+	}
+	w.records++
+	w.head = binary.AppendUvarint(append(w.head[:0], op[0]), uint64(len(op)-1))
+	if _, w.err = w.w.Write(w.head); w.err == nil {
+		_, w.err = w.w.Write(op[1:])
+	}
+}
+
+// Checkpoint writes the state for Restore. It preserves the order in which queues were declared,
+// because Route returns queues in that order. It does not preserve the order of other objects.
+// Equal states produce equal bytes. O(n log n).
+func (s *State) Checkpoint(to io.Writer) error {
+	w := &checkpointWriter{w: bufio.NewWriterSize(to, 64<<10)}
+	head := append([]byte(checkpointMagic), checkpointVersion)
+	if _, err := w.w.Write(binary.AppendUvarint(head, s.applied)); err != nil {
+		return err
+	}
+	s.checkpointCluster(w)
+	var b []byte
+	names := slices.Sorted(maps.Keys(s.vhosts))
+	for _, name := range names {
+		h := s.vhosts[name]
+		b = AppendPutVhost(b[:0], h.Vhost)
+		w.record(b, nil)
+		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
+			var err error
+			b, err = AppendPutPolicy(b[:0], &p)
+			w.record(b, err)
+		}
+		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
+			if h.exchanges[x].Predeclared {
+				continue
+			}
+			var err error
+			b, err = AppendDeclareExchange(b[:0], &h.exchanges[x].Exchange)
+			w.record(b, err)
+		}
+	}
+	queues := s.AllQueues()
+	for _, q := range queues {
+		var err error
+		b, err = AppendDeclareQueue(b[:0], q)
+		w.record(b, err)
+		if at := q.Home(); !at.IsSettled() {
+			b = AppendRelocateQueue(b[:0], q.ID, settledIn(q.Group), at)
+			w.record(b, nil)
+		}
+		if q.Arrival != 0 {
+			b = binary.LittleEndian.AppendUint64(append(b[:0], byte(opArrival)), uint64(q.ID))
+			w.record(binary.AppendUvarint(b, q.Arrival), nil)
+		}
+	}
+	s.checkpointBindings(w, names, queues)
+	s.checkpointUsers(w)
+	s.checkpointLinks(w)
+	s.checkpointMigration(w)
+	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
+		b = binary.AppendUvarint(append(b[:0], byte(opSession)), uint64(id))
+		b = binary.AppendUvarint(b, s.sessions[id])
+		w.record(b, nil)
+	}
+	if w.err != nil {
+		return w.err
+	}
+	if _, err := w.w.Write(binary.AppendUvarint([]byte{byte(opEnd)}, w.records)); err != nil {
+		return err
+	}
+	return w.w.Flush()
+}
+
+// checkpointCluster writes the cluster-wide records.
+func (s *State) checkpointCluster(w *checkpointWriter) {
+	var b []byte
+	if s.formatLevel > 0 { // Checkpoints of version 0.1.0 have no such record.
+		b = AppendRaiseFormatLevel(b, s.formatLevel)
+		w.record(b, nil)
+	}
+	if s.restarts > 0 {
+		b = AppendForgetTransient(b[:0], s.restarts-1)
+		w.record(b, nil)
+	}
+	if s.members != nil {
+		b = AppendPutMembers(b[:0], s.members)
+		w.record(b, nil)
+	}
+	if s.definitions != "" {
+		b = AppendNoteDefinitions(b[:0], s.definitions)
+		w.record(b, nil)
+	}
+	if s.sessionKey != "" {
+		b = AppendKeepSessionKey(b[:0], s.sessionKey)
+		w.record(b, nil)
+	}
+}
+
+// checkpointUsers writes users, permissions, topic permissions, limits and parameters.
+func (s *State) checkpointUsers(w *checkpointWriter) {
+	var b []byte
+	for _, u := range s.Users() {
+		b = AppendPutUser(b[:0], *u)
+		w.record(b, nil)
+		if epoch := s.SessionEpoch(u.Name); epoch > 0 {
+			b = AppendRaiseSessionEpoch(b[:0], u.Name, epoch)
+			w.record(b, nil)
+		}
+	}
+	for _, p := range s.Permissions() {
+		b = AppendPutPermission(b[:0], p)
+		w.record(b, nil)
+	}
+	for _, p := range s.TopicPermissions() {
+		b = AppendPutTopicPermission(b[:0], p)
+		w.record(b, nil)
+	}
+	for _, of := range s.Limited() { // Limits come after the queues, because a vhost may have more queues than its limit allows.
+		w.limits(of, s.LimitsOf(of))
+	}
+	for _, p := range s.Parameters() {
+		if b = b[:0]; p.Owner == "" {
+			b = AppendPutParameter(b, p)
+		} else {
+			b = appendOwnedParameter(b, &p, s.Revision(p))
+		}
+		w.record(b, nil)
+	}
+}
+
+// checkpointBindings writes bindings grouped by destination, with queues in the order of their
+// declaration. A leaf of a routing index (see leaf.go) lists its queues in the same order. So
+// Restore only has to append each queue to the leaf's list, which is cheap.
+func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
+	var b []byte
+	write := func(in []*binding) {
+		in = slices.SortedFunc(slices.Values(in), compareBindings)
+		for _, one := range in {
+			view := one.view()
+			var err error
+			b, err = AppendBind(b[:0], &view)
+			w.record(b, err)
+		}
+	}
+	for _, q := range queues {
+		write(*q.in)
+	}
+	for _, name := range vhosts {
+		h := s.vhosts[name]
+		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
+			write(h.exchanges[x].in)
+		}
+	}
+}
+
+// Restore reads a checkpoint. It returns the reader's error, or an error that wraps ErrMalformed.
+func Restore(from io.Reader) (*State, error) {
+	r := bufio.NewReaderSize(from, 64<<10)
+	head := make([]byte, len(checkpointMagic)+1)
+	if _, err := io.ReadFull(r, head); err != nil {
+		return nil, cutShort(err)
+	}
+	if string(head) != checkpointMagic+string(rune(checkpointVersion)) {
+		return nil, fmt.Errorf("%w: checkpoint begins with %q", ErrMalformed, head)
+	}
+	applied, err := binary.ReadUvarint(r)
+	if err != nil {
+		return nil, badNumber(err)
+	}
+	s := empty()
+	fx := new(Effects)
+	var record bytes.Buffer
+	for n := uint64(0); ; n++ {
+		kind, err := r.ReadByte()
+		if err != nil {
+			return nil, cutShort(err)
+		}
+		size, err := binary.ReadUvarint(r)
+		if err != nil {
+			return nil, badNumber(err)
+		}
+		if opCode(kind) == opEnd {
+			if size != n {
+				return nil, fmt.Errorf("%w: checkpoint of %d records ends after %d", ErrMalformed, size, n)
+			}
+			break
+		}
+		if size > maxRecord {
+			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", ErrMalformed, n, size)
+		}
+		// Grow the buffer as bytes arrive, so that a corrupt length can't cause a large allocation.
+		record.Reset()
+		if _, err := io.CopyN(&record, r, int64(size)); err != nil {
+			return nil, cutShort(err)
+		}
+		if err := s.restoreRecord(opCode(kind), record.Bytes(), fx); err != nil {
+			return nil, fmt.Errorf("checkpoint record %d: %w", n, err)
+		}
+		fx.Reset()
+	}
+	if _, err := r.ReadByte(); err != io.EOF {
+		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
+	}
+	s.applied = applied // Set this last. Otherwise putUser would use the applied index as each user's session epoch.
+	s.followPolicies(fx)
+	return s, nil
+}
+
+// cutShort turns an early EOF into ErrMalformed, and returns other errors unchanged.
+func cutShort(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%w: checkpoint cut short", ErrMalformed)
+	}
+	return err
+}
+
+// badNumber handles an error from reading a uvarint. It returns I/O errors unchanged, and wraps
+// other errors in ErrMalformed.
+func badNumber(err error) error {
+	var failed *fs.PathError
+	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {
+		return err
+	}
+	return fmt.Errorf("%w: %v", ErrMalformed, err)
+}
+
+func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
+	r := varint.NewReader(b)
+	switch kind {
+	case opSession:
+		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
+		s.sessions[id] = sequence
+		return r.Done(ErrMalformed)
+	case opArrival:
+		q := s.queues[entry.QueueID(r.Uint64())]
+		if q == nil {
+			return fmt.Errorf("%w: arrival of an unknown queue", ErrMalformed)
+		}
+		q.Arrival = r.Uvarint()
+		return r.Done(ErrMalformed)
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch,
+		opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue:
+	default:
+		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
+	}
+	o := parseOp(kind, &r)
+	if err := r.Done(ErrMalformed); err != nil {
+		return err
+	}
+	if result := s.carryOut(o, fx); result.Code != OK {
+		return fmt.Errorf("%w: %s: %s", ErrMalformed, result.Code, result.Name)
+	}
+	return nil
+}

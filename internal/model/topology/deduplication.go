@@ -1,0 +1,145 @@
+package topology
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// These arguments configure deduplication, for queues and for exchanges. The names come from
+// RabbitMQ's plugin and from LavinMQ.
+const (
+	deduplicationArgument = "x-message-deduplication"
+	cacheSizeArgument     = "x-cache-size"
+	cacheTTLArgument      = "x-cache-ttl"
+	// keyHeaderArgument names the header that holds the key. Its name is also its default value.
+	keyHeaderArgument = "x-deduplication-header"
+)
+
+// Deduplication holds the deduplication arguments of a queue or an exchange.
+type Deduplication struct {
+	Header    string // "" if deduplication is off
+	Size, TTL int64  // a number of keys, and milliseconds; 0 if the argument is absent
+}
+
+// parseDeduplication reads the arguments of an object that deduplicates. If one of them is invalid,
+// it returns the zero value with the name and the fault of that argument. An earlier release may
+// have stored such an object, which then works as it did before.
+func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
+	d.Header = keyHeaderArgument
+	if v := argument(keyHeaderArgument); v != nil {
+		if fault := checkHeaderName(v, nil); fault != "" {
+			return Deduplication{}, keyHeaderArgument, fault
+		}
+		d.Header, _ = v.(string)
+	}
+	for i, number := range []*int64{&d.Size, &d.TTL} {
+		name := [...]string{cacheSizeArgument, cacheTTLArgument}[i]
+		if v := argument(name); v != nil {
+			if *number = integerOrDigits(v); *number < 1 {
+				return Deduplication{}, name, `"expected a positive integer"`
+			}
+		}
+	}
+	return d, "", ""
+}
+
+// integerOrDigits returns the value of an integer or of a number as text, which the plugin accepts
+// too. It returns 0 for anything else.
+func integerOrDigits(v any) int64 {
+	if text, is := v.(string); is {
+		n, _ := strconv.ParseInt(text, 10, 64)
+		return n
+	}
+	n, _ := amqp.Integer(v)
+	return n
+}
+
+func isHeaderName(v any) bool {
+	name, _ := v.(string)
+	return validNames(name)
+}
+
+func isBool(v any) bool {
+	_, ok := v.(bool)
+	return ok
+}
+
+// checkDeduplication validates the arguments of a new queue or exchange. The flag byType says that
+// the object deduplicates even without the argument that turns deduplication on.
+func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Error {
+	on, found := arguments[deduplicationArgument]
+	if found && !isBool(on) {
+		return invalidArgument(deduplicationArgument, what, unacceptable(on))
+	}
+	if on == true || byType {
+		if _, name, fault := parseDeduplication(func(name string) any { return arguments[name] }); fault != "" {
+			return invalidArgument(name, what, fault)
+		}
+	}
+	return nil
+}
+
+// Deduplication returns the queue's deduplication, from its arguments and its policies.
+func (q *Queue) Deduplication() (d Deduplication) {
+	on := q.Argument(deduplicationArgument)
+	if applied := q.Policies(); on == nil && applied != nil {
+		on = applied.Definition[deduplicationArgument] // The plugin's policy keeps the "x-".
+	}
+	if on == true {
+		d, _, _ = parseDeduplication(q.Argument)
+	}
+	return d
+}
+
+// deduplicationSettings lists the settings of deduplication in a policy.
+var deduplicationSettings = []string{"message-deduplication", deduplicationArgument, "cache-size", "cache-ttl", "deduplication-header"}
+
+// deduplicates reports whether the policy has a setting of deduplication.
+func (p *Policy) deduplicates() bool {
+	return slices.ContainsFunc(deduplicationSettings, func(name string) bool { return p.Definition[name] != nil })
+}
+
+// deduplicationOf returns an exchange's deduplication, or nil.
+func deduplicationOf(e *Exchange) *Deduplication {
+	if e.EffectiveKind() != DeduplicationKind && e.Arguments[deduplicationArgument] != true {
+		return nil
+	}
+	if d, _, fault := parseDeduplication(func(name string) any { return e.Arguments[name] }); fault == "" {
+		return &d
+	}
+	return nil
+}
+
+// Deduplicated lists the queues that a message reaches only through deduplicating exchanges. If
+// there are several such exchanges on the way to a queue, the first one counts.
+type Deduplicated struct {
+	Exchange string
+	Deduplication
+	Queues []*Queue
+}
+
+// visitDeduplicating continues a walk at the deduplicating exchanges that it has put off.
+func (v *vhost) visitDeduplicating(w *walk, exchanges []*exchange) (found []Deduplicated) {
+	reached := make(map[*Queue]bool)
+	for _, q := range w.dst {
+		reached[q] = true
+	}
+	for _, x := range exchanges {
+		before, next := len(w.dst), w.exchanges.len()
+		for v.visit(x, w); next < w.exchanges.len(); next++ {
+			v.visit(w.exchanges.at(next), w)
+		}
+		behind := Deduplicated{Exchange: x.Name, Deduplication: *x.deduplication}
+		for _, q := range w.dst[before:] {
+			if !reached[q] {
+				reached[q], behind.Queues = true, append(behind.Queues, q)
+			}
+		}
+		if len(behind.Queues) > 0 {
+			found = append(found, behind)
+		}
+	}
+	return found
+}

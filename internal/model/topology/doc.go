@@ -1,0 +1,48 @@
+// Package topology holds a cluster's metadata: vhosts, users and their permissions, exchanges,
+// bindings, and the registry of queues. It also lists the cluster's members and, for each member, the
+// groups of which that member has a copy.
+//
+// State is the pure state machine of the topology group, without I/O, clock, goroutine or
+// randomness. Apply takes the payload of a log entry and returns the results as Effects. Route
+// finds the queues for a publish. The Check functions and the constructors in refusals.go return
+// RabbitMQ's exact errors (docs/compatibility.md). Every broker applies the topology group's log to
+// its own State. The package amqp091 reads that State.
+//
+// policy.go describes how a policy changes a queue's arguments. home.go describes how a queue is
+// relocated to another group. link.go records which broker runs each shovel, federation link and move.
+//
+// # Concurrency
+//
+// State has one writer (Apply) and any number of readers. The owner of a State must separate the
+// writer from the readers with a lock. Readers never modify the State, not even a cache in it.
+// Returned values (*Queue, *Exchange, *User, …) are immutable and may be kept after the lock is
+// released, because a change creates a new value.
+//
+// # Nil errors
+//
+// The Check functions return *amqp.Error, nil on success. Compare the result with nil before
+// converting it to error: an error that contains a nil *amqp.Error is not nil.
+//
+// # Batch
+//
+// A batch is the payload of one entry of the topology group. Numbers are uvarints. Bytes and
+// strings are prefixed with their length, and lists with their number of elements. The timestamp
+// ("now"), raft ids and the cluster id are 8 bytes, little endian:
+//
+//	version (1 byte) | now (8) | submission …
+//	submission: session | sequence | length of the ops in bytes | op …
+//	op:         code (1 byte) | fields, see the op types
+//	table:      as AMQP encodes it, 4 bytes of length first
+//
+// Apply drops a submission if a submission of the same session with an equal or higher sequence number
+// was already applied. An empty payload is an entry without ops, such as a new leader's first entry.
+//
+// # Checkpoint
+//
+// A checkpoint is the shortest list of ops that rebuilds the state. The order of the ops depends
+// only on the state, so equal states have equal checkpoints:
+//
+//	magic "MQTOPO" | version (1 byte) | applied index
+//	record: kind (1 byte: an op's code, or the code for a session or an arrival) | length | fields
+//	end:    kind 0 | number of records
+package topology

@@ -1,0 +1,140 @@
+package topology
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Code is the result of an op.
+type Code uint8
+
+const (
+	// OK: the op was applied. Deleting something that does not exist gives the code Missing instead,
+	// although the AMQP client gets a success reply (docs/compatibility.md, behaviour 2).
+	OK Code = iota
+	// Exists: the declared name is taken, and nothing changed. The result's Queue or Exchange is the
+	// existing object. CheckQueueEquivalent and CheckExchangeEquivalent decide whether the client
+	// gets an error. For a bind op, this code means that the binding already exists.
+	Exists
+	// Missing: there was nothing to delete or unbind.
+	Missing
+	// NoVhost, NoExchange, NoQueue, NoUser: something that the op needs does not exist.
+	// The result's Name is the name of the missing object.
+	NoVhost
+	NoExchange
+	NoQueue
+	NoUser
+	// InUse: the delete has the if-unused flag, and the exchange has bindings.
+	InUse
+	// Refused: the op would change the default exchange or a predeclared one, or remove the last
+	// administrator.
+	Refused
+	// Invalid: the op has a value that the caller should have rejected (a name that is empty or
+	// too long, an unknown exchange kind, an invalid regular expression).
+	Invalid
+	// Full: the vhost has reached its queue limit. The result's Name holds the error text for the
+	// client.
+	Full
+)
+
+var codeNames = [...]string{"ok", "exists", "missing", "no vhost", "no exchange", "no queue", "no user", "in use", "refused", "invalid", "full"}
+
+// String names the code.
+func (c Code) String() string {
+	if int(c) < len(codeNames) {
+		return codeNames[c]
+	}
+	return "unknown"
+}
+
+// OpResult is the result of one op of a submission.
+type OpResult struct {
+	Code Code
+	// Name is the name of the object that caused the failure, for the codes from NoVhost to InUse.
+	// Other brokers receive only Code and Name.
+	Name string
+	// Queue is the queue that the op created, found already declared, or deleted. The field Exchange
+	// is set in the same way by ops on exchanges.
+	Queue    *Queue
+	Exchange *Exchange
+}
+
+// Refusal returns the error for a client in the given vhost, or nil. For the code Exists it returns
+// nil; the caller must then use a Check…Equivalent function to decide whether the client gets an error.
+func (r OpResult) Refusal(vhost string) *amqp.Error {
+	switch r.Code {
+	case OK, Exists, Missing:
+		return nil
+	case NoVhost:
+		return NoSuchVhost(r.Name)
+	case NoExchange:
+		return NoSuchExchange(vhost, r.Name)
+	case NoQueue:
+		return NoSuchQueue(vhost, r.Name)
+	case InUse:
+		return ExchangeInUse(vhost, r.Name)
+	case Refused:
+		if r.Name == "" {
+			return DefaultExchangeRefused()
+		}
+		return SystemExchangeRefused(vhost, r.Name)
+	case Full:
+		return amqp.PreconditionFailed("%s", r.Name)
+	}
+	return amqp.PreconditionFailed("invalid topology change: %s %s", r.Code, r.Name)
+}
+
+// Result is the result of one submission.
+type Result struct {
+	Session   entry.SessionID
+	Sequence  uint64
+	Duplicate bool // an earlier entry applied the submission; read the State to learn the outcome
+	Ops       []OpResult
+}
+
+// Effects collects the results of State.Apply. It may be reused: Effects.Reset keeps the slices' capacity.
+type Effects struct {
+	// Results holds one result per submission of the batch, in order.
+	Results []Result
+	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was
+	// added and deleted within the batch is in both.
+	QueuesAdded, QueuesDeleted []*Queue
+	// QueuesRelocated lists the queues whose Home has changed.
+	QueuesRelocated []RelocatedQueue
+	// HistoriesBound lists the history queues of the exchanges that got a new binding. The caller may
+	// keep this slice.
+	HistoriesBound []*Queue
+	// QueuesConfigured lists the queues whose effective policies may have changed. See policy.go.
+	QueuesConfigured []*Queue
+	// ExchangesDeleted includes auto-delete exchanges that have lost their last
+	// binding.
+	ExchangesDeleted []*Exchange
+	// VhostsDeleted names the deleted vhosts. Their connections must be closed.
+	VhostsDeleted []string
+	// UsersDeleted names the deleted users. Their connections must be closed.
+	UsersDeleted []string
+	// LimitsChanged is set if a limit of a vhost or a user has changed.
+	LimitsChanged bool
+	// Changed is set if anything other than a session's sequence number has changed.
+	Changed bool
+}
+
+// Reset empties fx.
+func (fx *Effects) Reset() {
+	clear(fx.Results)
+	clear(fx.QueuesAdded)
+	clear(fx.QueuesDeleted)
+	clear(fx.QueuesRelocated)
+	clear(fx.QueuesConfigured)
+	clear(fx.ExchangesDeleted)
+	*fx = Effects{
+		Results:          fx.Results[:0],
+		QueuesAdded:      fx.QueuesAdded[:0],
+		QueuesDeleted:    fx.QueuesDeleted[:0],
+		QueuesRelocated:  fx.QueuesRelocated[:0],
+		QueuesConfigured: fx.QueuesConfigured[:0],
+		ExchangesDeleted: fx.ExchangesDeleted[:0],
+		VhostsDeleted:    fx.VhostsDeleted[:0],
+		UsersDeleted:     fx.UsersDeleted[:0],
+	}
+}

@@ -1,0 +1,146 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// These are the exchange types that RabbitMQ or its plugins add to AMQP's four; see docs/exchanges.md.
+const (
+	ConsistentHashKind = "x-consistent-hash"
+	ModulusHashKind    = "x-modulus-hash"
+	RandomKind         = "x-random"
+	LocalRandomKind    = "x-local-random"
+	RecentHistoryKind  = "x-recent-history"
+	// An exchange of DelayedKind only routes, as the type in its DelayedTypeArgument does. The queues
+	// delay the messages.
+	DelayedKind = "x-delayed-message"
+	// An exchange of DeduplicationKind routes as a fanout exchange. The queues drop the duplicates.
+	DeduplicationKind = "x-message-deduplication"
+)
+
+// DelayedTypeArgument names the type as which an exchange of DelayedKind behaves.
+const DelayedTypeArgument = "x-delayed-type"
+
+// kind is the way in which an exchange routes.
+type kind uint8
+
+const (
+	noKind kind = iota
+	direct
+	fanout
+	topic
+	headers
+	// The remaining kinds choose one binding for each message: see choice.go.
+	consistentHash
+	modulusHash
+	random
+	localRandom
+)
+
+// kinds maps each result of Exchange.EffectiveKind to its way of routing.
+var kinds = map[string]kind{
+	"direct": direct, "fanout": fanout, "topic": topic, "headers": headers,
+	UpstreamExchangeKind: fanout, DeduplicationKind: fanout, RecentHistoryKind: fanout,
+	ConsistentHashKind: consistentHash, ModulusHashKind: modulusHash, RandomKind: random, LocalRandomKind: localRandom,
+}
+
+// EffectiveKind returns the type as which the exchange behaves. The result is e.Kind, unless e.Kind is
+// DelayedKind.
+func (e *Exchange) EffectiveKind() string {
+	if e.Kind != DelayedKind {
+		return e.Kind
+	}
+	name, _ := e.Arguments[DelayedTypeArgument].(string)
+	return name
+}
+
+// Delays reports whether the exchange delays messages in RabbitMQ's plugin or in LavinMQ.
+func (e *Exchange) Delays() bool {
+	return e.Kind == DelayedKind || e.Arguments["x-delayed-exchange"] == true
+}
+
+// IsKnownKind reports whether this release has the exchange type.
+func IsKnownKind(name string) bool { return kinds[name] != noKind || name == DelayedKind }
+
+// kindLevel returns the format level from which all brokers know an exchange type.
+func kindLevel(name string) uint64 {
+	if !IsKnownKind(name) || slices.Contains([]string{"direct", "fanout", "topic", "headers"}, name) {
+		return 0
+	}
+	return FeatureLevel
+}
+
+// ExchangeKinds lists the types that clients can use at a format level, sorted by name. It omits
+// UpstreamExchangeKind, which only federation links use.
+func ExchangeKinds(level uint64) []string {
+	names := append(slices.Collect(maps.Keys(kinds)), DelayedKind)
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool { return name == UpstreamExchangeKind || level < kindLevel(name) })
+}
+
+// CheckExchangeLevel returns an error for the first exchange whose type needs a higher format level
+// than the given one.
+func CheckExchangeLevel(level uint64, list ...*Exchange) error {
+	for _, x := range list {
+		if level < kindLevel(x.Kind) {
+			return fmt.Errorf("exchange %q in vhost %q: brokers of earlier releases don't know the type %s: upgrade all brokers first", x.Name, x.Vhost, x.Kind)
+		}
+	}
+	return nil
+}
+
+// CheckNewExchange validates a new exchange. It returns 406 for an unknown kind, for an invalid
+// argument, or if the arguments are too large.
+func CheckNewExchange(e *Exchange) *amqp.Error {
+	what := describe(ExchangeKind, e.Vhost, e.Name)
+	return cmp.Or(checkKind(e, what), checkText(e.Arguments, "alternate-exchange", what),
+		checkDeduplication(e.Arguments, e.EffectiveKind() == DeduplicationKind, what), checkArguments(what, e.Arguments))
+}
+
+// checkKind validates an exchange's type, and the arguments that belong to that type.
+func checkKind(e *Exchange, what string) *amqp.Error {
+	name := e.EffectiveKind()
+	switch {
+	case e.Kind == DelayedKind && name == "":
+		return amqp.PreconditionFailed("Invalid argument, 'x-delayed-type' must be an existing exchange type, for %s", what)
+	case name == DelayedKind:
+		return amqp.PreconditionFailed("Invalid argument, 'x-delayed-message' can't be used for 'x-delayed-type', for %s", what)
+	case kinds[name] == noKind:
+		return UnknownExchangeKind(name)
+	case name == UpstreamExchangeKind:
+		return checkUpstreamExchange(e)
+	case name == ConsistentHashKind:
+		return checkHashArguments(e.Arguments, what)
+	case name == RecentHistoryKind:
+		return checkHistoryLength(e.Arguments)
+	}
+	return nil
+}
+
+// checkText refuses an argument that is present but is not a string.
+func checkText(arguments amqp.Table, name, what string) *amqp.Error {
+	v, found := arguments[name]
+	if _, isText := v.(string); found && !isText {
+		return amqp.PreconditionFailed("invalid type '%s' for arg '%s' in %s", FieldType(v), name, what)
+	}
+	return nil
+}
+
+// CheckBinding returns 406 if the type of the exchange "from" does not allow the binding.
+func CheckBinding(from *Exchange, b *Binding) *amqp.Error {
+	switch kinds[from.EffectiveKind()] {
+	case headers:
+		return checkMatch(b.Arguments)
+	case consistentHash:
+		_, refusal := parseWeight(b.RoutingKey)
+		return refusal
+	case localRandom:
+		return checkLocalBinding(b)
+	}
+	return nil
+}

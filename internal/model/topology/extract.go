@@ -1,0 +1,107 @@
+package topology
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// Selection selects a part of the topology.
+type Selection struct {
+	Vhost string // "" selects all vhosts, and also users and permissions
+	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all queues
+}
+
+// Has reports whether a queue is selected.
+func (s Selection) Has(vhost, queue string) bool {
+	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue)
+}
+
+// Extract returns a new state with the selected objects that survive a restart of all brokers. It
+// omits all information about brokers. leftOut lists the selected queues that don't
+// survive: exclusive and other in-memory queues. Extract takes O(n log n) time, like a checkpoint.
+func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue) {
+	to, fx := empty(), new(Effects)
+	do := func(o op) {
+		to.carryOut(o, fx) // Bindings to omitted objects fail, as intended.
+		fx.Reset()
+	}
+	var queues []*Queue
+	for _, q := range s.AllQueues() {
+		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() { // Declaring a history succeeds only if its exchange is extracted.
+			continue
+		}
+		if !q.Durable || q.Exclusive || q.AutoDelete || q.Group >= entry.Volatile {
+			leftOut = append(leftOut, q)
+			continue
+		}
+		queues = append(queues, q)
+	}
+	for _, v := range s.Vhosts() {
+		if selected.Vhost != "" && selected.Vhost != v.Name {
+			continue
+		}
+		do(putVhost{v})
+		if selected.Queue == "" {
+			for _, p := range s.vhosts[v.Name].policies.sorted() {
+				do(putPolicy{p})
+			}
+		}
+		for _, x := range s.Exchanges(v.Name) {
+			if x.Durable && !x.Predeclared && (selected.Queue == "" || s.leadsTo(x, selected)) {
+				do(declareExchange{*x})
+			}
+		}
+	}
+	to.followPolicies(fx)
+	for _, q := range queues {
+		kept := *q
+		kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil
+		do(declareQueue{&kept})
+	}
+	for _, v := range to.Vhosts() {
+		for _, b := range s.Bindings(v.Name) {
+			if selected.Queue == "" || !b.ToExchange {
+				do(bind{b})
+			}
+		}
+	}
+	if selected.Vhost == "" {
+		for _, u := range s.Users() {
+			do(putUser{*u})
+		}
+		for _, p := range s.Permissions() {
+			do(putPermission{p})
+		}
+		for _, p := range s.TopicPermissions() {
+			do(putTopicPermission{permission: p})
+		}
+	}
+	if selected.Queue == "" {
+		s.extractRules(to, do)
+	}
+	return to, leftOut
+}
+
+// extractRules copies the limits and parameters of the extracted vhosts and users. It copies global
+// parameters only if all vhosts are selected. It omits moves, and it omits the owner of each parameter.
+// Without an owner, a restored link stays stopped. That is intended, because the original link may
+// still be running.
+func (s *State) extractRules(to *State, do func(op)) {
+	for _, of := range s.Limited() {
+		for name, most := range s.LimitsOf(of) {
+			do(putLimit{of: of, name: name, value: most})
+		}
+	}
+	for _, p := range s.Parameters() {
+		if p.Component != MoveComponent && (!p.IsGlobal() || len(to.users) > 0) {
+			do(putParameter{p})
+		}
+	}
+}
+
+// leadsTo reports whether an exchange has a binding to the selected queue.
+func (s *State) leadsTo(x *Exchange, selected Selection) bool {
+	for _, b := range s.BindingsToQueue(selected.Vhost, selected.Queue) {
+		if b.Source == x.Name {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,55 @@
+package topology
+
+import (
+	"maps"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// federated indexes a vhost's exchanges and queues whose policy names federation upstreams. With
+// this index, planning links needs no scan of all queues.
+type federated struct {
+	exchanges map[string]*Exchange
+	queues    map[string]*Queue
+	changes   *uint64 // the state's counter for LinksVersion
+}
+
+// namesUpstreams reports whether a policy's definition turns on federation.
+func namesUpstreams(definition amqp.Table) bool {
+	return definition[UpstreamSetting] != nil || definition[UpstreamSetSetting] != nil || definition[UpstreamPatternSetting] != nil
+}
+
+// noteExchange records an exchange's new policies. They are nil for a deleted exchange.
+func (f *federated) noteExchange(x *exchange, policies *Applied) {
+	noteFederated(&f.exchanges, x.Name, &x.Exchange, policies, f.changes)
+}
+
+// noteQueue is like noteExchange.
+func (f *federated) noteQueue(q *Queue, policies *Applied) {
+	noteFederated(&f.queues, q.Name, q, policies, f.changes)
+}
+
+func noteFederated[T any](index *map[string]*T, name string, object *T, policies *Applied, changes *uint64) {
+	switch {
+	case policies != nil && policies.federates:
+		if *index == nil {
+			*index = make(map[string]*T)
+		}
+		(*index)[name] = object
+	case (*index)[name] != nil:
+		delete(*index, name)
+	default:
+		return
+	}
+	*changes++
+}
+
+// Federated returns a vhost's exchanges and queues whose policy names federation upstreams. Exchanges
+// are sorted by name, and queues by age. Objects that are not federated add nothing to the cost.
+func (s *State) Federated(vhost string) ([]*Exchange, []*Queue) {
+	h := s.vhosts[vhost]
+	if h == nil {
+		return nil, nil
+	}
+	return sorted(maps.Values(h.federated.exchanges), compareExchanges), sorted(maps.Values(h.federated.queues), compareOrdinals)
+}

@@ -1,0 +1,105 @@
+package topology
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// FormatLevel is the highest format level that this release reads and writes.
+//
+// State records the cluster's current level. All brokers use the data formats of that level, both on
+// disk and in messages to one another. The level rises once every broker has announced that it can
+// read the next level. It never falls. This lets brokers of consecutive releases work together.
+//
+// When you add a format, raise FormatLevel (once per release). Write the new format only once the
+// cluster has reached the new level, but read it at every level. Each level adds these formats:
+//
+//	0   release 0.1.0
+//	1   release 0.2.0:
+//	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence
+//	    detours between brokers (backbone.kindDetour, and one more byte in hellos)
+//	    the format level itself, and the cluster's members (see Members)
+//	    AppendForgetTransient, cluster.Phase, log.Log.Forget
+//	    queue.Restored, gateway.MsgCopy and MsgCopied
+//	    AppendRelocateQueue, and the ops from queue.Adopt through queue.Configure
+//	    AppendPutPolicy, and lookaheads in permissions
+//	    AppendPutLimit, AppendPutParameter, AppendPutTopicPermission
+//	    the messages from gateway.MsgAdopt through gateway.MsgAnswer
+//	    password hashes other than SHA-256, AppendNoteDefinitions, AppendKeepSessionKey
+//	    heartbeats of quiescent groups, sent along with hellos (backbone.kindBeat)
+//	2   commit 031437b6, on the way to release 0.3.0:
+//	    a second op code for AppendRaiseFormatLevel, which release 0.2.0 refuses
+//	    the ops from queue.Die through queue.Depart, and the record of dead letters in queue.Adopt
+//	    BCC keys in the content of a message (entry.WithBCC)
+//	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
+//	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
+//	    Member.Announced: each broker writes its own address into the member list
+//	3   release 0.3.0:
+//	    the owners of parameters (parameter_owner.go) and the assignments of links (link.go)
+//	    moves of messages (move.go), and Queue.Arrival
+//	    migrations (migration.go)
+//	    the ops queue.Delayed and queue.Due
+//	    queue.Settings.QuorumPriorities, and gateway.NewTimeOut
+//	    the ops in queue/delay_transfer.go, gateway.MsgDelayed, and retry states in the reply to MsgExpiries
+//	    the ops queue.Return and queue.Retried, queue.Settings.Retry, and queue.Delivery.Acquired
+//	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
+//	    the exchange types in exchange_kind.go, history queues (history.go), and gateway.MsgBrowse
+//	    deduplication: its queue settings and policies, queue.Deduplicated and queue.Remember
+//	4   release 0.4.0:
+//	    gateway.BacklogPart in MsgCopy
+//	    the op queue.Sweep
+//	    Policy.Revised (policy_revision.go)
+//	    the ops queue.EndDelays and queue.Dated
+//	    a migration's note "links", and the field links in its record
+//	    the reason queue.Released, and queue.Consumer.OfLink
+const FormatLevel = 4
+
+// FeatureLevel is the format level from which queues have delays, retries, consumer timeouts,
+// deduplication and order by key, and from which the exchange types of RabbitMQ's plugins exist.
+const FeatureLevel = 3
+
+// DelayControlLevel is the format level from which delayed messages can be cancelled and released,
+// and keep their order when their queue is relocated or restored.
+const DelayControlLevel = 4
+
+// ReleaseLevel is the format level from which the messages that a link returns don't count as delivered.
+const ReleaseLevel = 4
+
+// FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
+func (s *State) FormatLevel() uint64 { return s.formatLevel }
+
+type raiseFormatLevel struct{ level uint64 }
+
+// parseFormatLevel refuses a level above FormatLevel. Such a level comes from a newer release, whose
+// entries this release might apply incorrectly.
+func parseFormatLevel(r *varint.Reader) op {
+	level := r.Uvarint()
+	if level > FormatLevel {
+		r.Fail(fmt.Sprintf("the data have format level %d, and this release reads up to level %d: start a newer release", level, FormatLevel))
+	}
+	return raiseFormatLevel{level}
+}
+
+func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
+	if o.level <= s.formatLevel {
+		return OpResult{Code: Exists}
+	}
+	s.formatLevel = o.level
+	s.links.definitions++
+	fx.QueuesConfigured = append(fx.QueuesConfigured, s.AllQueues()...) // Some settings depend on the level.
+	return OpResult{}
+}
+
+// AppendRaiseFormatLevel raises the format level, unless it is already that high. A release that
+// doesn't know the level refuses the op, so every broker must first have announced that it can read
+// the level. Version 0.2.0 would accept any level in opRaiseFormatLevel, so levels 2 and higher use
+// another op code, which that version refuses.
+func AppendRaiseFormatLevel(dst []byte, level uint64) []byte {
+	code := opRaiseFormatLevel
+	if level >= 2 {
+		code = opRequireFormatLevel
+	}
+	return binary.AppendUvarint(append(dst, byte(code)), level)
+}

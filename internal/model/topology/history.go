@@ -1,0 +1,85 @@
+package topology
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// An exchange of RecentHistoryKind routes as a fanout exchange, and also to its history queue. That is an
+// ordinary durable queue with a length limit, so it is replicated, relocated and backed up like any other.
+// But no client can reach it by name, and no policy applies to it. The broker that declares the exchange
+// declares the queue next. Deleting the exchange deletes the queue.
+const (
+	historyPrefix         = "amq.history." // Clients can't declare names that begin with "amq.".
+	historyOfArgument     = "x-history-of" // the history queue's argument that names the exchange
+	historyLengthArgument = "x-recent-history-length"
+	noStoreHeader         = "x-recent-history-no-store"
+	defaultHistory        = 20
+	maxHistory            = 10000 // bounds the work for a new binding
+)
+
+// IsHistory reports whether q is the history queue of an exchange.
+func (q *Queue) IsHistory() bool { return isHistoryName(q.Name) }
+
+func isHistoryName(queue string) bool { return strings.HasPrefix(queue, historyPrefix) }
+
+// HistoryQueue returns the declaration of the exchange's history queue, or nil if its type has none. e may
+// be nil.
+func (e *Exchange) HistoryQueue() *Queue {
+	if e == nil || e.EffectiveKind() != RecentHistoryKind {
+		return nil
+	}
+	length, given := amqp.Integer(e.Arguments[historyLengthArgument])
+	if !given {
+		length = defaultHistory
+	}
+	sum := sha256.Sum256([]byte(e.Name)) // The name itself may be too long for a prefix.
+	return &Queue{
+		Vhost: e.Vhost, Name: historyPrefix + hex.EncodeToString(sum[:16]), Durable: true, Type: QueueType(nil),
+		Arguments: amqp.Table{historyOfArgument: e.Name, "x-max-length": length},
+	}
+}
+
+// HistoryLength returns how many messages a history queue keeps.
+func (q *Queue) HistoryLength() int {
+	length, _ := amqp.Integer(q.Arguments["x-max-length"])
+	return int(length)
+}
+
+// checkHistoryLength validates the arguments of an exchange of RecentHistoryKind.
+func checkHistoryLength(arguments amqp.Table) *amqp.Error {
+	v, given := arguments[historyLengthArgument]
+	if n, _ := amqp.Integer(v); given && (n < 1 || n > maxHistory) {
+		return amqp.PreconditionFailed("Invalid argument %s, 'x-recent-history-length' must be a positive integer, at most %d", appendTerm(nil, v), maxHistory)
+	}
+	return nil
+}
+
+// checkHistoryOwner returns NoExchange for a history queue whose exchange was deleted meanwhile. Nothing
+// would ever delete such a queue.
+func (h *vhost) checkHistoryOwner(q *Queue) OpResult {
+	name, _ := q.Arguments[historyOfArgument].(string)
+	if x := h.exchanges[name]; q.IsHistory() && (x == nil || x.history != q.Name) {
+		return OpResult{Code: NoExchange, Name: name}
+	}
+	return OpResult{}
+}
+
+// visibleQueue returns the queue that a client means by a name, or nil.
+func (h *vhost) visibleQueue(name []byte) *Queue {
+	if q := h.queues[string(name)]; q != nil && !q.IsHistory() {
+		return q
+	}
+	return nil
+}
+
+// visitHistory adds the history queue of x to the walk, unless the message asks not to be stored.
+func (h *vhost) visitHistory(x *exchange, w *walk) {
+	if q := h.queues[x.history]; q != nil && w.headersTable()[noStoreHeader] != true {
+		w.leaves++
+		w.dst = append(w.dst, q)
+	}
+}

@@ -1,0 +1,313 @@
+package topology
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// opCode is an op's first byte. The numbers are stored in logs, so never change them. Some numbers are
+// skipped below; no release has used them.
+type opCode byte
+
+const (
+	opEnd                opCode = 0 // only in checkpoints: marks the end
+	opPutVhost           opCode = 1
+	opDeleteVhost        opCode = 2
+	opPutUser            opCode = 3
+	opDeleteUser         opCode = 4
+	opPutPermission      opCode = 5
+	opDeletePermission   opCode = 6
+	opDeclareExchange    opCode = 7
+	opDeleteExchange     opCode = 8
+	opDeclareQueue       opCode = 9
+	opDeleteQueue        opCode = 10
+	opBind               opCode = 11
+	opUnbind             opCode = 12
+	opDeleteVolatile     opCode = 13
+	opDeleteOwned        opCode = 14
+	opDeleteTransient    opCode = 16
+	opSession            opCode = 17 // only in checkpoints: a session and its last sequence
+	opPutFirstUser       opCode = 18
+	opRaiseFormatLevel   opCode = 19
+	opPutMembers         opCode = 20
+	opForgetTransient    opCode = 24
+	opRelocateQueue      opCode = 25
+	opPutPolicy          opCode = 26
+	opDeletePolicy       opCode = 27
+	opPutLimit           opCode = 28
+	opPutParameter       opCode = 29
+	opPutTopicPermission opCode = 30
+	opPutHashedUser      opCode = 31
+	opNoteDefinitions    opCode = 32
+	opKeepSessionKey     opCode = 33
+	opRaiseSessionEpoch  opCode = 34
+	opRequireFormatLevel opCode = 36 // replaces opRaiseFormatLevel from format level 2 on
+	opPutOwnedParameter  opCode = 37
+	opAdoptParameter     opCode = 38
+	opDeleteRevision     opCode = 39
+	opAssignLink         opCode = 40
+	opWithdrawBroker     opCode = 41
+	opUpdateMove         opCode = 42
+	opArrival            opCode = 43 // only in checkpoints: a queue's id and Queue.Arrival
+	opSwapMigration      opCode = 44
+	opPutMigrationValue  opCode = 45
+)
+
+// op is one change, decoded.
+type op interface {
+	apply(s *State, fx *Effects) OpResult
+}
+
+// parseOp decodes an op's fields from r. The caller has already read the op's code. The result is
+// meaningless if r has failed.
+func parseOp(code opCode, r *varint.Reader) op {
+	switch code {
+	case opPutVhost:
+		v := Vhost{Name: r.Text(), Description: r.Text(), Tags: parseStrings(r)}
+		v.DefaultQueueType = r.Text()
+		return putVhost{v}
+	case opDeleteVhost:
+		return deleteVhost{r.Text()}
+	case opPutUser:
+		return putUser{parseUser(r)}
+	case opPutFirstUser:
+		return putFirstUser{parseUser(r)}
+	case opDeleteUser:
+		return deleteUser{r.Text()}
+	case opPutPermission:
+		p := Permission{User: r.Text(), Vhost: r.Text()}
+		p.Configure, p.Write, p.Read = r.Text(), r.Text(), r.Text()
+		return putPermission{p}
+	case opDeletePermission:
+		return deletePermission{user: r.Text(), vhost: r.Text()}
+	case opDeclareExchange:
+		e := Exchange{Vhost: r.Text(), Name: r.Text(), Kind: r.Text()}
+		r.Flags(&e.Durable, &e.AutoDelete, &e.Internal)
+		e.Arguments = parseTable(r)
+		return declareExchange{e}
+	case opDeleteExchange:
+		o := deleteExchange{vhost: r.Text(), name: r.Text()}
+		r.Flags(&o.ifUnused)
+		return o
+	case opDeclareQueue:
+		return parseDeclareQueue(r)
+	case opDeleteQueue:
+		return deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}
+	case opBind:
+		return bind{parseBinding(r)}
+	case opUnbind:
+		return unbind{parseBinding(r)}
+	case opDeleteVolatile:
+		return deleteVolatile{r.Text(), r.Uvarint()}
+	case opDeleteOwned:
+		return deleteOwned{r.Text()}
+	case opDeleteTransient:
+		return deleteTransient{}
+	case opRaiseFormatLevel, opRequireFormatLevel:
+		return parseFormatLevel(r)
+	case opForgetTransient:
+		return forgetTransient{r.Uvarint()}
+	case opPutMembers:
+		return parsePutMembers(r)
+	case opRelocateQueue:
+		return relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
+	}
+	return parseLaterOp(code, r)
+}
+
+// parseLaterOp decodes the remaining ops for parseOp: policies, limits, parameters and others.
+func parseLaterOp(code opCode, r *varint.Reader) op {
+	switch code {
+	case opPutPolicy:
+		return putPolicy{parsePolicy(r)}
+	case opDeletePolicy:
+		o := deletePolicy{vhost: r.Text(), key: policyKey{name: r.Text()}}
+		r.Flags(&o.key.operator)
+		return o
+	case opPutLimit:
+		return parseLimit(r)
+	case opPutParameter:
+		return putParameter{parseParameter(r)}
+	case opPutTopicPermission:
+		return parseTopicPermission(r)
+	case opPutHashedUser:
+		u := parseUser(r)
+		u.Hashing = Hashing(r.Text())
+		return putUser{u}
+	case opNoteDefinitions:
+		return noteDefinitions{r.Text()}
+	case opKeepSessionKey:
+		return keepSessionKey{r.Text()}
+	case opRaiseSessionEpoch:
+		return raiseSessionEpoch{r.Text(), r.Uvarint()}
+	case opPutOwnedParameter:
+		return putOwnedParameter{parseOwnedParameter(r), r.Uvarint()}
+	case opAdoptParameter:
+		return adoptParameter{parseOwnedParameter(r)}
+	case opDeleteRevision:
+		return deleteRevision{parseParameter(r), r.Uvarint()}
+	case opUpdateMove:
+		return updateMove{parseParameter(r), r.Text()}
+	case opSwapMigration:
+		return swapMigration{MigrationFence(r.Text()), r.Text(), r.Text(), r.Text()}
+	case opPutMigrationValue:
+		return putMigrationValue{MigrationFence(r.Text()), r.Text(), r.Text()}
+	case opAssignLink:
+		return parseAssignLink(r)
+	case opWithdrawBroker:
+		o := withdrawBroker{name: r.Text()}
+		r.Flags(&o.withdrawn)
+		return o
+	}
+	r.Fail("unknown op")
+	return nil
+}
+
+func parseUser(r *varint.Reader) User {
+	return User{Name: r.Text(), PasswordHash: append([]byte(nil), r.Bytes()...), Tags: parseStrings(r)}
+}
+
+func parseDeclareQueue(r *varint.Reader) op {
+	q := &Queue{ID: entry.QueueID(r.Uint64()), Group: entry.GroupID(r.Uvarint())}
+	q.Vhost, q.Name = r.Text(), r.Text()
+	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete)
+	q.Owner, q.Broker, q.Boot = r.Text(), r.Text(), r.Uvarint()
+	q.Type, q.AckQuorum = r.Text(), r.Text()
+	q.Arguments = parseTable(r)
+	return declareQueue{q}
+}
+
+func parseBinding(r *varint.Reader) Binding {
+	b := Binding{Vhost: r.Text(), Source: r.Text()}
+	r.Flags(&b.ToExchange)
+	b.Destination, b.RoutingKey = r.Text(), r.Text()
+	b.Arguments = parseTable(r)
+	return b
+}
+
+// AppendPutVhost creates a vhost or updates its metadata.
+func AppendPutVhost(dst []byte, v Vhost) []byte {
+	dst = varint.AppendBytes(append(dst, byte(opPutVhost)), v.Name)
+	dst = appendStrings(varint.AppendBytes(dst, v.Description), v.Tags)
+	return varint.AppendBytes(dst, v.DefaultQueueType)
+}
+
+// AppendDeleteVhost deletes a vhost and everything in it.
+func AppendDeleteVhost(dst []byte, name string) []byte {
+	return varint.AppendBytes(append(dst, byte(opDeleteVhost)), name)
+}
+
+// AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
+// if no administrator would be left.
+func AppendPutUser(dst []byte, u User) []byte {
+	if u.Hashing != SHA256 {
+		return varint.AppendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
+	}
+	return appendUser(dst, opPutUser, u)
+}
+
+// AppendPutFirstUser creates a user with full permissions in all existing vhosts. It does nothing
+// if any user other than guest exists. If the new user can manage users and guest still has its
+// default password, guest is deleted.
+func AppendPutFirstUser(dst []byte, u User) []byte { return appendUser(dst, opPutFirstUser, u) }
+
+func appendUser(dst []byte, code opCode, u User) []byte {
+	dst = varint.AppendBytes(append(dst, byte(code)), u.Name)
+	return appendStrings(varint.AppendBytes(dst, u.PasswordHash), u.Tags)
+}
+
+// AppendDeleteUser deletes a user and the user's permissions. The result is Refused for the last
+// administrator.
+func AppendDeleteUser(dst []byte, name string) []byte {
+	return varint.AppendBytes(append(dst, byte(opDeleteUser)), name)
+}
+
+// AppendPutPermission sets a user's permissions in a vhost.
+func AppendPutPermission(dst []byte, p Permission) []byte {
+	dst = append(dst, byte(opPutPermission))
+	for _, s := range []string{p.User, p.Vhost, p.Configure, p.Write, p.Read} {
+		dst = varint.AppendBytes(dst, s)
+	}
+	return dst
+}
+
+// AppendDeletePermission removes a user's permissions in a vhost.
+func AppendDeletePermission(dst []byte, user, vhost string) []byte {
+	return varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePermission)), user), vhost)
+}
+
+// AppendDeclareExchange declares an exchange. The op ignores e.Predeclared, and derives e.Alternate
+// from e.Arguments. If the arguments can't be encoded, the function returns dst unchanged and an error.
+func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
+	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
+	d = varint.AppendBytes(varint.AppendBytes(d, e.Name), e.Kind)
+	return appendTable(dst, varint.AppendFlags(d, e.Durable, e.AutoDelete, e.Internal), e.Arguments)
+}
+
+// AppendDeleteExchange deletes an exchange.
+func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte {
+	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
+}
+
+// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The
+// function returns an error if the arguments can't be encoded, like AppendDeclareExchange.
+func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
+	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
+	d = binary.AppendUvarint(d, uint64(q.Group))
+	d = varint.AppendBytes(varint.AppendBytes(d, q.Vhost), q.Name)
+	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete)
+	d = binary.AppendUvarint(varint.AppendBytes(varint.AppendBytes(d, q.Owner), q.Broker), q.Boot)
+	d = varint.AppendBytes(varint.AppendBytes(d, q.Type), q.AckQuorum)
+	return appendTable(dst, d, q.Arguments)
+}
+
+// AppendDeleteQueue removes a queue and its bindings from the registry. If id is not 0, it must be
+// the queue's ID. So a late delete does not remove a newer queue of the same name. The caller
+// must check the if-unused and if-empty conditions.
+func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
+	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
+	return binary.LittleEndian.AppendUint64(dst, uint64(id))
+}
+
+// AppendBind adds a binding. It returns an error if the arguments can't be encoded.
+func AppendBind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opBind, b) }
+
+// AppendUnbind removes a binding. It returns an error if the arguments can't be encoded.
+func AppendUnbind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opUnbind, b) }
+
+func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
+	d := varint.AppendBytes(varint.AppendBytes(append(dst, byte(code)), b.Vhost), b.Source)
+	d = varint.AppendBytes(varint.AppendBytes(varint.AppendFlags(d, b.ToExchange), b.Destination), b.RoutingKey)
+	return appendTable(dst, d, b.Arguments)
+}
+
+// AppendDeleteVolatile deletes a broker's volatile queues, except those declared during the given
+// boot (one run of the broker). No real boot has the number 0, so passing 0 deletes all of them.
+// Only the in-memory queues of broker number 1 count as volatile (see Queue.Volatile), so brokers
+// now use AppendDeleteQueue instead. O(queues).
+func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
+}
+
+// AppendDeleteOwned deletes the exclusive queues of a connection that is gone.
+func AppendDeleteOwned(dst []byte, owner string) []byte {
+	return varint.AppendBytes(append(dst, byte(opDeleteOwned)), owner)
+}
+
+// AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when
+// the whole cluster restarts. O(exchanges). If several brokers may submit the op, use
+// AppendForgetTransient instead.
+func AppendDeleteTransient(dst []byte) []byte { return append(dst, byte(opDeleteTransient)) }
+
+// appendTable appends the table to d, which holds an unfinished op. On an error it returns the
+// original dst.
+func appendTable(dst, d []byte, t amqp.Table) ([]byte, error) {
+	d, err := amqp.AppendTable(d, t)
+	if err != nil {
+		return dst, err
+	}
+	return d, nil
+}

@@ -1,0 +1,81 @@
+package topology
+
+import (
+	"cmp"
+	"maps"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Queue is a queue's entry in the registry. Its messages are in its group.
+type Queue struct {
+	ID    entry.QueueID
+	Group entry.GroupID
+	// The fields Next and Former are set while the queue is relocated between groups; see Queue.Home.
+	Next, Former entry.GroupID
+	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its
+	// group since the cluster reached LinkLevel.
+	Arrival     uint64
+	Vhost, Name string
+	// Durable is false for every exclusive queue, even if the client declared it as durable. RabbitMQ
+	// does the same.
+	Durable, Exclusive, AutoDelete bool
+	// Owner is the id of the connection that owns an exclusive queue.
+	Owner string
+	// For a volatile (in-memory) queue, Broker is the broker that holds the messages, and Boot
+	// identifies that broker's process. For other queues, Broker is the broker that declared the queue.
+	Broker    string
+	Boot      uint64
+	Arguments amqp.Table
+	// Type is "classic" or "quorum".
+	Type string
+	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
+	AckQuorum string
+
+	// This pointer is shared by all Queue records of the same queue: see Policies.
+	policies *atomic.Pointer[Applied]
+	// ordinal increases with each declared queue. Route returns queues in this order.
+	ordinal uint64
+	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
+	// that a Queue can be copied without the lock.
+	in *[]*binding
+}
+
+func newPolicies(a *Applied) *atomic.Pointer[Applied] {
+	p := new(atomic.Pointer[Applied])
+	p.Store(a)
+	return p
+}
+
+// Volatile reports whether the op deleteVolatile may delete this queue. That is true only for the
+// in-memory queues of broker number 1. This rule must not change, because old logs must replay
+// identically.
+func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
+
+// QueueType returns the vhost's default queue type. broker is the broker's default, or "".
+func (v Vhost) QueueType(broker string) string { return cmp.Or(v.DefaultQueueType, broker, "classic") }
+
+// TakeDefaultType sets x-queue-type to the vhost's default if the declaration omits that argument.
+// The queue stays classic if it can't have the default type. It also stays classic if it already
+// exists as a classic queue, so that redeclarations still work after the default has changed. For a
+// new queue, existing is nil.
+func (q *Queue) TakeDefaultType(standard string, existing *Queue) {
+	_, given := q.Arguments["x-queue-type"]
+	if given || standard != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||
+		existing != nil && QueueType(existing.Arguments) == "classic" {
+		return
+	}
+	arguments := amqp.Table{"x-queue-type": standard}
+	maps.Copy(arguments, q.Arguments)
+	q.Arguments, q.Type = arguments, standard
+}
+
+// QueueType returns the x-queue-type argument, or "classic" by default.
+func QueueType(arguments amqp.Table) string {
+	if t, ok := arguments["x-queue-type"].(string); ok {
+		return t
+	}
+	return "classic"
+}

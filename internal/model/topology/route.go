@@ -1,0 +1,160 @@
+package topology
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Message holds the parts of a message by which exchanges route.
+type Message struct {
+	Key []byte
+	// More holds the keys of the message's CC and BCC headers. A binding matches if it matches any of
+	// the message's keys. The hash types use only the field Key.
+	More []string
+	// Headers returns the message's headers. It is called at most once, and only if an exchange needs
+	// them. A nil function means no headers.
+	Headers    func() amqp.Table
+	Properties amqp.RawProperties
+	// Chance decides all random choices. A caller that may route one message twice passes the same
+	// number, so that the second attempt reaches the queue that can recognize the duplicate.
+	Chance uint64
+	// IsLocal reports whether this broker leads a queue. A nil function means that no queue is local.
+	IsLocal func(*Queue) bool
+	// Deduplicated, if not nil, is set if the message passes deduplicating exchanges.
+	Deduplicated *[]Deduplicated
+}
+
+// walk is the state of routing one message.
+type walk struct {
+	Message
+	table  amqp.Table
+	parsed bool // set once w.table holds the headers
+	varies bool // set once an exchange has used more of the message than its keys
+
+	dst []*Queue
+	// leaves is the number of leaves that added destinations. A leaf holds the destinations for one key
+	// of a routing index. While only one leaf has added destinations, dst is sorted and has no duplicates.
+	leaves int
+	// If the message has several keys, this map holds the visited leaves. Without the map, each key
+	// that matches a leaf would add the leaf's queues to dst again.
+	seen map[*leaf]bool
+	// exchanges holds the exchanges reached so far. Each is visited once, so that cycles terminate.
+	exchanges smallSet[*exchange]
+}
+
+func (w *walk) push(x *exchange) { w.exchanges.add(x) }
+
+func (w *walk) headersTable() amqp.Table {
+	if !w.parsed && w.Headers != nil {
+		w.table = w.Headers()
+	}
+	w.parsed, w.varies = true, true
+	return w.table
+}
+
+// Route is RouteMessage for a message that has only keys and headers.
+func (s *State) Route(vhost string, name, key []byte, headers func() amqp.Table, dst []*Queue, more ...string) ([]*Queue, error) {
+	dst, _, err := s.RouteMessage(vhost, name, Message{Key: key, More: more, Headers: headers}, dst)
+	return dst, err
+}
+
+// RouteMessage appends to dst the queues that get a message published to the named exchange. Each queue
+// appears once, in declaration order. RouteMessage follows bindings between exchanges. If an exchange has
+// no matching binding, RouteMessage follows its alternate exchange. The only errors are NoSuchVhost and
+// NoSuchExchange. For a publish, also call CheckPublish.
+//
+// The result "varies" is true if another message with the same keys may reach other queues. Such a
+// route must not be cached.
+//
+// Nothing is allocated if dst has enough capacity and the message has one key, reaches few
+// exchanges and has no long header.
+func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
+	v := s.vhosts[vhost]
+	if v == nil {
+		return dst, false, NoSuchVhost(vhost)
+	}
+	before := len(dst)
+	if len(name) == 0 {
+		if q := v.visibleQueue(m.Key); q != nil {
+			dst = append(dst, q)
+		}
+		for _, key := range m.More {
+			if q := v.visibleQueue([]byte(key)); q != nil {
+				dst = append(dst, q)
+			}
+		}
+		return sortUnique(dst, before), false, nil
+	}
+	x := v.exchanges[string(name)]
+	if x == nil {
+		return dst, false, NoSuchExchange(vhost, string(name))
+	}
+	w := walk{Message: m, dst: dst}
+	if len(m.More) > 0 {
+		w.seen = make(map[*leaf]bool)
+	}
+	w.push(x)
+	var deduplicating []*exchange
+	for i := 0; i < w.exchanges.len(); i++ {
+		if x := w.exchanges.at(i); x.deduplication != nil && m.Deduplicated != nil {
+			deduplicating = append(deduplicating, x)
+		} else {
+			v.visit(x, &w)
+		}
+	}
+	if deduplicating != nil {
+		*m.Deduplicated = v.visitDeduplicating(&w, deduplicating)
+	}
+	if w.leaves > 1 {
+		w.dst = sortUnique(w.dst, before)
+	}
+	return w.dst, w.varies, nil
+}
+
+// sortUnique sorts queues[from:] in the order of their declaration, and removes duplicates there.
+func sortUnique(queues []*Queue, from int) []*Queue {
+	found := queues[from:]
+	if len(found) < 2 {
+		return queues
+	}
+	slices.SortFunc(found, compareOrdinals)
+	return queues[:from+len(slices.Compact(found))]
+}
+
+// visit adds the destinations to which x routes the message.
+func (v *vhost) visit(x *exchange, w *walk) {
+	before := w.leaves
+	switch x.kind {
+	case direct:
+		if l := x.direct[string(w.Key)]; l != nil {
+			l.visit(w)
+		}
+		for _, key := range w.More {
+			if l := x.direct[key]; l != nil {
+				l.visit(w)
+			}
+		}
+	case fanout:
+		if x.downstream == nil || MayTravel(w.headersTable(), *x.downstream) {
+			x.fanout.visit(w)
+		}
+	case topic:
+		x.topic.match(w.Key, w)
+		for _, key := range w.More {
+			x.topic.match([]byte(key), w)
+		}
+	case headers:
+		x.headers.match(w)
+	default:
+		x.choose(w)
+	}
+	if w.leaves == before && x.alternate != "" {
+		if alternate := v.exchanges[x.alternate]; alternate != nil {
+			w.push(alternate)
+		}
+	}
+	if x.history != "" {
+		v.visitHistory(x, w)
+	}
+}

@@ -1,0 +1,90 @@
+package topology
+
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+
+// MaxArguments limits the encoded arguments of a new exchange, queue or binding, in bytes. Every
+// broker keeps the arguments in memory for the object's lifetime.
+const MaxArguments = 8 << 10
+
+// These are the measured memory costs of objects in bytes, without names and arguments. queueSize
+// includes the queue's state in its group and in the HTTP server.
+const (
+	vhostSize      = 4096 // with the predeclared exchanges
+	queueSize      = 2048
+	exchangeSize   = 512
+	policySize     = 4096
+	bindingSize    = 768
+	assignmentSize = 256
+	fieldSize      = 96 // per field of a table or an array
+)
+
+// Size estimates the memory of all vhosts and their contents, in bytes. O(vhosts + policies +
+// parameters).
+func (s *State) Size() (size int64) {
+	for _, h := range s.vhosts {
+		size += vhostSize + int64(len(h.Description)) + h.size
+		for _, p := range h.policies.byKey {
+			size += policySize + int64(len(p.Pattern)) + valueSize(p.Definition)
+		}
+		size += parametersSize(h.parameters)
+	}
+	size += parametersSize(s.parameters) + parametersSize(s.migration) + assignmentSize*int64(len(s.links.assigned))
+	return size
+}
+
+func parametersSize(parameters map[parameterKey]storedParameter) (size int64) {
+	for _, p := range parameters {
+		size += fieldSize + int64(len(p.value)+len(p.owner))
+	}
+	return size
+}
+
+func (q *Queue) size() int64 { return queueSize + int64(len(q.Name)) + valueSize(q.Arguments) }
+
+func (e *Exchange) size() int64 { return exchangeSize + int64(len(e.Name)) + valueSize(e.Arguments) }
+
+func (b *binding) size() int64 {
+	return bindingSize + int64(len(b.key)+len(b.arguments)) + valueSize(b.table)
+}
+
+// valueSize returns the memory that a field's value uses in addition to fieldSize.
+func valueSize(v any) (size int64) {
+	switch v := v.(type) {
+	case string:
+		return int64(len(v))
+	case []byte:
+		return int64(len(v))
+	case []any:
+		for _, element := range v {
+			size += fieldSize + valueSize(element)
+		}
+	case amqp.Table:
+		for name, value := range v {
+			size += fieldSize + int64(len(name)) + valueSize(value)
+		}
+	}
+	return size
+}
+
+// CheckNewBinding returns an error with code 406 if a binding's arguments are too large. Call it
+// only if the binding does not exist yet.
+func CheckNewBinding(b *Binding) *amqp.Error {
+	kind := QueueKind
+	if b.ToExchange {
+		kind = ExchangeKind
+	}
+	return checkArguments("a binding to "+describe(kind, b.Vhost, b.Destination), b.Arguments)
+}
+
+// checkArguments refuses arguments that are too large. Committed objects are never checked, so
+// existing objects above the limit stay usable.
+func checkArguments(what string, arguments amqp.Table) *amqp.Error {
+	if len(arguments) == 0 {
+		return nil
+	}
+	encoded, err := amqp.AppendTable(nil, arguments)
+	if err != nil || len(encoded) <= MaxArguments {
+		return nil // An encoding error is reported later, when the op is built.
+	}
+	return amqp.PreconditionFailed("arguments of %d bytes, where at most %d are allowed, for %s", len(encoded), MaxArguments, what)
+}

@@ -1,0 +1,20 @@
+package topology
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// Survive turns s into the state of a new cluster with the given members. A broker uses it to
+// continue after the other brokers are lost. Survive deletes all in-memory queues. It also stops
+// all links, because the other brokers may merely be unreachable and still be running those links.
+// REQUIRES: no concurrent use of s.
+func (s *State) Survive(members *Members) {
+	fx := new(Effects)
+	for _, q := range s.AllQueues() {
+		if q.Group >= entry.Volatile {
+			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
+		}
+	}
+	s.disown(func(string) bool { return true })
+	clear(s.links.assigned)
+	clear(s.links.withdrawn)
+	s.members, s.formatLevel = members, max(s.formatLevel, 1)
+}

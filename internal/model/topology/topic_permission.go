@@ -1,0 +1,137 @@
+package topology
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
+)
+
+// TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
+// to bind from it. In the two regular expressions, {username} and {vhost} expand to the actual names.
+// Without a TopicPermission all keys are allowed.
+type TopicPermission struct {
+	User, Vhost, Exchange string
+	Write, Read           string
+}
+
+type topicKey struct{ vhost, exchange string }
+
+type topicPermission struct {
+	TopicPermission
+	write, read namePattern
+}
+
+func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error) {
+	names := strings.NewReplacer("{username}", regexp.QuoteMeta(p.User), "{vhost}", regexp.QuoteMeta(p.Vhost))
+	compiled = &topicPermission{TopicPermission: p}
+	if compiled.write, err = compilePattern(names.Replace(p.Write)); err == nil {
+		compiled.read, err = compilePattern(names.Replace(p.Read))
+	}
+	return compiled, err
+}
+
+type putTopicPermission struct {
+	permission TopicPermission
+	// If remove is set, the op deletes the permission. If the field "all" is set too, the op deletes
+	// every topic permission of the user in the vhost.
+	remove, all bool
+}
+
+func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
+	p := o.permission
+	u := s.users[p.User]
+	switch {
+	case u == nil:
+		return OpResult{Code: NoUser, Name: p.User}
+	case s.vhosts[p.Vhost] == nil:
+		return OpResult{Code: NoVhost, Name: p.Vhost}
+	}
+	key := topicKey{p.Vhost, p.Exchange}
+	if o.remove {
+		before := len(u.topics)
+		maps.DeleteFunc(u.topics, func(k topicKey, _ *topicPermission) bool { return k == key || o.all && k.vhost == p.Vhost })
+		if len(u.topics) == before {
+			return OpResult{Code: Missing, Name: p.User}
+		}
+		s.access++
+		return OpResult{}
+	}
+	compiled, err := newTopicPermission(p)
+	if err != nil || len(p.Exchange) > maxName {
+		return OpResult{Code: Invalid, Name: p.User}
+	}
+	s.access++
+	if u.topics == nil {
+		u.topics = make(map[topicKey]*topicPermission)
+	}
+	u.topics[key] = compiled
+	return OpResult{}
+}
+
+func parseTopicPermission(r *varint.Reader) op {
+	o := putTopicPermission{}
+	r.Flags(&o.remove, &o.all)
+	p := &o.permission
+	p.User, p.Vhost, p.Exchange = r.Text(), r.Text(), r.Text()
+	p.Write, p.Read = r.Text(), r.Text()
+	return o
+}
+
+// AppendPutTopicPermission gives a user a topic permission.
+func AppendPutTopicPermission(dst []byte, p TopicPermission) []byte {
+	return appendTopicPermission(dst, p, false, false)
+}
+
+// AppendDeleteTopicPermission removes one or all of a user's topic permissions in a vhost.
+func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all bool) []byte {
+	return appendTopicPermission(dst, TopicPermission{User: user, Vhost: vhost, Exchange: exchange}, true, all)
+}
+
+func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte {
+	dst = varint.AppendFlags(append(dst, byte(opPutTopicPermission)), flags...)
+	for _, field := range []string{p.User, p.Vhost, p.Exchange, p.Write, p.Read} {
+		dst = varint.AppendBytes(dst, field)
+	}
+	return dst
+}
+
+// TopicPermissions lists all topic permissions, sorted by user, vhost and exchange.
+func (s *State) TopicPermissions() (list []TopicPermission) {
+	for _, name := range slices.Sorted(maps.Keys(s.users)) {
+		topics := s.users[name].topics
+		keys := slices.SortedFunc(maps.Keys(topics), func(a, b topicKey) int {
+			return strings.Compare(a.vhost+"\x00"+a.exchange, b.vhost+"\x00"+b.exchange)
+		})
+		for _, key := range keys {
+			list = append(list, topics[key].TopicPermission)
+		}
+	}
+	return list
+}
+
+// CheckTopics returns error 403 unless the user may use all the given keys. The action Write means
+// publishing to x, and Read means binding from x. Only topic exchanges are restricted.
+func (s *State) CheckTopics(user string, action Action, x *Exchange, key string, more ...string) *amqp.Error {
+	u := s.users[user]
+	if x == nil || u == nil || len(u.topics) == 0 || x.EffectiveKind() != "topic" {
+		return nil
+	}
+	p := u.topics[topicKey{x.Vhost, x.Name}]
+	if p == nil {
+		return nil
+	}
+	allowed := &p.write
+	if action == Read {
+		allowed = &p.read
+	}
+	for _, key := range append([]string{key}, more...) {
+		if !allowed.matches(key) {
+			return amqp.AccessRefused("access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'", key, x.Name, x.Vhost, user)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package topology
+
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+
+// Vhost is a virtual host: a name space of exchanges and queues.
+type Vhost struct {
+	Name, Description string
+	Tags              []string
+	// DefaultQueueType is the type of queues declared without x-queue-type;
+	// "" means classic.
+	DefaultQueueType string
+}
+
+type vhost struct {
+	Vhost
+	exchanges map[string]*exchange
+	queues    map[string]*Queue
+	policies  policies
+	limits    Limits
+	// parameters holds the JSON values that tools and plugins store.
+	parameters map[parameterKey]storedParameter
+	federated  federated
+	size       int64 // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+}
+
+func (s *State) addVhost(v Vhost) {
+	h := &vhost{Vhost: v, exchanges: make(map[string]*exchange), queues: make(map[string]*Queue), parameters: make(map[parameterKey]storedParameter)}
+	for _, e := range predeclared(v.Name) {
+		h.exchanges[e.Name] = newExchange(e)
+	}
+	h.federated.changes = &s.links.definitions
+	s.vhosts[v.Name] = h
+}
+
+// bind adds a binding, and returns false if it already exists. REQUIRES: both ends exist, and
+// the source is not the default exchange.
+func (h *vhost) bind(b *binding) bool {
+	if _, found := b.source.out[b.identity()]; found {
+		return false
+	}
+	b.source.attach(b)
+	b.addIncoming()
+	h.size += b.size()
+	return true
+}
+
+// unbind removes a binding. It also removes an auto-delete source exchange that has no bindings
+// left.
+func (h *vhost) unbind(b *binding, fx *Effects) {
+	b.removeIncoming()
+	b.source.detach(b)
+	h.size -= b.size()
+	if x := b.source; x.AutoDelete && len(x.out) == 0 {
+		h.removeExchange(x, fx)
+	}
+}
+
+// removeExchange removes x with its bindings and its history, and then every auto-delete exchange that
+// has lost its last binding as a result. It uses a list and not recursion, since a client
+// can chain any number of exchanges.
+func (h *vhost) removeExchange(x *exchange, fx *Effects) {
+	for work := []*exchange{x}; len(work) > 0; {
+		x := work[len(work)-1]
+		work = work[:len(work)-1]
+		if h.exchanges[x.Name] != x {
+			continue
+		}
+		delete(h.exchanges, x.Name)
+		h.federated.noteExchange(x, nil)
+		h.size -= x.size()
+		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
+		if q := h.queues[x.history]; q != nil {
+			h.removeQueue(q, fx)
+		}
+		for _, b := range x.out {
+			b.removeIncoming()
+			h.size -= b.size()
+		}
+		x.out = nil
+		for _, b := range x.in {
+			source := b.source
+			source.detach(b)
+			h.size -= b.size()
+			if source.AutoDelete && len(source.out) == 0 {
+				work = append(work, source)
+			}
+		}
+		x.in = nil
+	}
+}
+
+// removeQueue removes q with its bindings.
+func (h *vhost) removeQueue(q *Queue, fx *Effects) {
+	delete(h.queues, q.Name)
+	h.federated.noteQueue(q, nil)
+	h.size -= q.size()
+	fx.QueuesDeleted = append(fx.QueuesDeleted, q)
+	for len(*q.in) > 0 {
+		h.unbind((*q.in)[len(*q.in)-1], fx)
+	}
+}
+
+// resolve looks up a binding's source and destination. If one of them does not exist, the OpResult
+// holds its name. The source is checked first, as in RabbitMQ.
+func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
+	if b.Source == "" || b.ToExchange && b.Destination == "" {
+		return nil, OpResult{Code: Refused}
+	}
+	r := &binding{source: h.exchanges[b.Source], key: b.RoutingKey, table: b.Arguments}
+	if r.source == nil {
+		return nil, OpResult{Code: NoExchange, Name: b.Source}
+	}
+	if b.ToExchange {
+		if r.exchange = h.exchanges[b.Destination]; r.exchange == nil {
+			return nil, OpResult{Code: NoExchange, Name: b.Destination}
+		}
+	} else if r.queue = h.visibleQueue([]byte(b.Destination)); r.queue == nil {
+		return nil, OpResult{Code: NoQueue, Name: b.Destination}
+	}
+	var err error
+	if r.arguments, err = encodeArguments(b.Arguments); err != nil {
+		return nil, OpResult{Code: Invalid, Name: b.Source}
+	}
+	return r, OpResult{}
+}
+
+// alternate returns the alternate-exchange argument, or "".
+func alternate(arguments amqp.Table) string {
+	name, _ := arguments["alternate-exchange"].(string)
+	return name
+}
