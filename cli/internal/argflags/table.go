@@ -7,6 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // MaxName is AMQP's maximum length of names and keys, in bytes.
@@ -39,31 +40,7 @@ func ParseTable(flag string, pairs []string) (amqp.Table, error) {
 		if err := d.Decode(&v); err != nil || !json.Valid([]byte(value)) {
 			return nil, exit.Usagef("--%s %q: %q is not JSON; for text write %s=%s", flag, pair, value, name, value)
 		}
-		t[name] = fieldValue(v)
+		t[name] = tables.Field[amqp.Table](v)
 	}
 	return t, nil
-}
-
-// fieldValue turns decoded JSON into AMQP field values.
-func fieldValue(v any) any {
-	switch v := v.(type) {
-	case json.Number:
-		if n, err := v.Int64(); err == nil {
-			return n
-		}
-		f, _ := v.Float64() // The decoder has checked that it is a number.
-		return f
-	case []any:
-		for i := range v {
-			v[i] = fieldValue(v[i])
-		}
-		return v
-	case map[string]any:
-		t := amqp.Table{}
-		for k, x := range v {
-			t[k] = fieldValue(x)
-		}
-		return t
-	}
-	return v
 }

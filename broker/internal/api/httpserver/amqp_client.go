@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"reflect"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // As in RabbitMQ, some HTTP requests run over an in-process AMQP connection of the requesting user:
@@ -132,44 +132,6 @@ func (a *arguments) UnmarshalJSON(text []byte) error {
 		}
 		return errors.New("arguments, headers and definitions: want an object")
 	}
-	*a = arguments(tableOf[amqp.Table](table))
+	*a = arguments(tables.Convert[amqp.Table](table))
 	return nil
-}
-
-// tableOf copies a table that comes from JSON or from the broker. All nested tables get the type T,
-// because amqp091-go and the broker's codec each accept only their own table type.
-func tableOf[T ~map[string]any](table map[string]any) T {
-	out := make(T, len(table))
-	for name, value := range table {
-		out[name] = fieldOf[T](value)
-	}
-	return out
-}
-
-func fieldOf[T ~map[string]any](value any) any {
-	switch value := value.(type) {
-	case json.Number:
-		if n, err := value.Int64(); err == nil {
-			return n
-		}
-		f, _ := value.Float64()
-		return f
-	case []byte:
-		return value
-	}
-	switch v := reflect.ValueOf(value); v.Kind() {
-	case reflect.Map:
-		out := make(T, v.Len())
-		for name, inner := range v.Seq2() {
-			out[name.String()] = fieldOf[T](inner.Interface())
-		}
-		return out
-	case reflect.Slice:
-		list := make([]any, v.Len())
-		for i := range list {
-			list[i] = fieldOf[T](v.Index(i).Interface())
-		}
-		return list
-	}
-	return value
 }

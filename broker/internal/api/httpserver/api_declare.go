@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // declaration is the request body for declaring a queue or an exchange (PUT), or a binding (POST).
@@ -188,7 +189,7 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 	if !ok {
 		return
 	}
-	table := tableOf[amqp.Table](b.Arguments)
+	table := tables.Convert[amqp.Table](b.Arguments)
 	if s.asClient(w, r, e.vhost, func(_ context.Context, ch *amqp.Channel) error {
 		if e.toExchange {
 			return ch.ExchangeUnbind(e.destination, b.RoutingKey, e.source, false, table)

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // policyRoutes returns the routes for policies or for operator policies. Both have the same form.
@@ -117,7 +118,7 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	case priority != float64(int64(priority)):
 		return wanted, invalid("priority should be an integer, actually was " + string(marshal(p.Priority)))
 	}
-	wanted = topology.Policy{Pattern: text, Definition: tableOf[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
+	wanted = topology.Policy{Pattern: text, Definition: tables.Convert[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
 	if p.ApplyTo != nil {
 		wanted.ApplyTo = *p.ApplyTo
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // MaxDefinitions is the maximum size of a definitions file, in bytes.
@@ -267,12 +268,12 @@ func (r *definitionsReader) readObjects() {
 			x.Type = topology.DelayedKind
 		}
 		define(&r.Exchanges, at, topology.Exchange{
-			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tableOf[amqp.Table](x.Arguments),
+			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tables.Convert[amqp.Table](x.Arguments),
 		})
 		return ""
 	})
 	eachDefined(r, "queues", func(q *queueDefinition, at definitions.Position) string {
-		define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: tableOf[amqp.Table](q.Arguments)})
+		define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: tables.Convert[amqp.Table](q.Arguments)})
 		return ""
 	})
 	eachDefined(r, "bindings", func(b *bindingDefinition, at definitions.Position) string {
@@ -281,7 +282,7 @@ func (r *definitionsReader) readObjects() {
 		}
 		define(&r.Bindings, at, topology.Binding{
 			Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
-			RoutingKey: b.RoutingKey, Arguments: tableOf[amqp.Table](b.Arguments),
+			RoutingKey: b.RoutingKey, Arguments: tables.Convert[amqp.Table](b.Arguments),
 		})
 		return ""
 	})

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // keyReader reads the keys of a JSON object, and removes each key that it has read, so that only the
@@ -140,36 +142,22 @@ func (k *keyReader) texts(key string, known func(name string) bool) map[string]s
 // table returns an object as an AMQP table.
 func (k *keyReader) table(key string) amqp.Table {
 	_, inner := k.nested(key)
-	return k.field(key, inner.object).(amqp.Table)
-}
-
-// TableOfJSON converts a decoded JSON object, whose numbers are json.Number, to an AMQP table in place.
-func TableOfJSON(object map[string]any) amqp.Table {
-	return new(keyReader).field("arguments", object).(amqp.Table)
-}
-
-func (k *keyReader) field(key string, value any) any {
-	switch v := value.(type) {
-	case json.Number:
-		if n, err := v.Int64(); err == nil {
-			return n
-		}
-		f, _ := v.Float64() // A number beyond the range becomes an infinity.
-		return f
-	case []any:
-		for i := range v {
-			v[i] = k.field(key, v[i])
-		}
-	case map[string]any:
-		for name := range v {
-			if len(name) > maxName {
-				k.fail("%s has a name of more than %d bytes", key, maxName)
-			}
-			v[name] = k.field(key, v[name])
-		}
-		return amqp.Table(v)
+	if hasLongName(inner.object) {
+		k.fail("%s has a name of more than %d bytes", key, maxName)
 	}
-	return value
+	return tables.Convert[amqp.Table](inner.object)
+}
+
+// hasLongName reports whether decoded JSON has a name, at any depth, that is too long for an AMQP table.
+func hasLongName(value any) bool {
+	object, _ := value.(map[string]any)
+	for name, inner := range object {
+		if len(name) > maxName || hasLongName(inner) {
+			return true
+		}
+	}
+	list, _ := value.([]any)
+	return slices.ContainsFunc(list, hasLongName)
 }
 
 // finish returns the first problem. If there are unknown keys, it reports those instead, because a

@@ -6,12 +6,15 @@ import (
 	"sync"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/answers"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // relays holds a session's relays of subscriptions and answers.
@@ -127,7 +130,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 		if c := catalogs[x.Vhost]; c != nil {
 			c.AddExchange(answers.Exchange{
 				Name: x.Name, Kind: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
-				Arguments: links.TableOfJSON(x.Arguments),
+				Arguments: tables.Convert[amqp.Table](x.Arguments),
 			})
 		}
 	}
@@ -137,7 +140,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 			if oldbroker.IsRabbitMQ(s.oldBroker, 1, 0) {
 				copier.RestoreVoids(b.Arguments)
 			}
-			c.AddBinding(b.Destination, b.Source, b.RoutingKey, links.TableOfJSON(b.Arguments))
+			c.AddBinding(b.Destination, b.Source, b.RoutingKey, tables.Convert[amqp.Table](b.Arguments))
 		}
 	}
 	return catalogs, err
