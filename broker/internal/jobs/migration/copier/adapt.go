@@ -29,10 +29,7 @@ type adapted struct {
 }
 
 // adapt changes the old broker's definitions in place. It does not depend on the state of this cluster.
-func adapt(d *definitions.File, vhosts []string) *adapted {
-	if len(vhosts) > 0 {
-		selectVhosts(d, vhosts)
-	}
+func adapt(d *definitions.File) *adapted {
 	old := &adapted{file: d, links: &definitions.File{}}
 	for _, p := range d.Parameters {
 		if p.Is.Vhost == "" && p.Is.Name == topology.ClusterNameParameter && topology.CheckParameter(p.Is) == "" {
@@ -55,37 +52,6 @@ func adapt(d *definitions.File, vhosts []string) *adapted {
 // drop removes the objects for which unwanted returns true.
 func drop[T any](section *[]definitions.Defined[T], unwanted func(*T, definitions.Position) bool) {
 	*section = slices.DeleteFunc(*section, func(one definitions.Defined[T]) bool { return unwanted(&one.Is, one.At) })
-}
-
-func dropOutside[T any](section *[]definitions.Defined[T], vhosts []string) {
-	drop(section, func(_ *T, at definitions.Position) bool { return !slices.Contains(vhosts, at.Vhost) })
-}
-
-// selectVhosts keeps the given vhosts, their objects, and the users that have a permission in one of them.
-func selectVhosts(d *definitions.File, vhosts []string) {
-	drop(&d.Vhosts, func(v *definitions.Vhost, _ definitions.Position) bool { return !slices.Contains(vhosts, v.Name) })
-	dropOutside(&d.Permissions, vhosts)
-	dropOutside(&d.TopicPermissions, vhosts)
-	dropOutside(&d.Policies, vhosts)
-	dropOutside(&d.Parameters, vhosts)
-	dropOutside(&d.Queues, vhosts)
-	dropOutside(&d.Exchanges, vhosts)
-	dropOutside(&d.Bindings, vhosts)
-	users := make(map[string]bool)
-	for _, p := range d.Permissions {
-		users[p.Is.User] = true
-	}
-	selected := func(isUser bool, name string) bool {
-		return isUser && users[name] || !isUser && slices.Contains(vhosts, name)
-	}
-	drop(&d.Users, func(u *definitions.User, _ definitions.Position) bool { return !users[u.Name] })
-	drop(&d.Limits, func(l *definitions.Limits, _ definitions.Position) bool { return !selected(l.Of.User, l.Of.Name) })
-	d.LeftOut = slices.DeleteFunc(d.LeftOut, func(l apitypes.LeftOut) bool {
-		if l.Vhost != "" {
-			return !selected(false, l.Vhost)
-		}
-		return !selected(l.Kind == userKind, l.Name)
-	})
 }
 
 // addMissingVhosts adds the vhosts that only queues and exchanges name, as in a file without a list of vhosts.

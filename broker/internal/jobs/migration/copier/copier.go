@@ -31,7 +31,7 @@ type Config struct {
 	Owner string
 	// OldPassword is the password of the old broker's user with the owner's name, or "" if it is unknown.
 	OldPassword string
-	// Vhosts selects the vhosts to copy. An empty list selects all.
+	// Vhosts lists the vhosts to copy. An empty list means all. Read must return only their definitions.
 	Vhosts []string
 	// Read returns the old broker's current definitions.
 	Read func(context.Context) (Export, error)
@@ -144,7 +144,7 @@ func (c *Copier) read(ctx context.Context) (*adapted, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: the definitions of the old broker: %w", apitypes.ErrInvalid, err)
 	}
-	old := adapt(file, c.config.Vhosts)
+	old := adapt(file)
 	old.addStopped(c.config.Handover)
 	if export.VoidIsText {
 		old.restoreVoids()

@@ -140,7 +140,7 @@ func (c *Client) keepSelected(s sections) {
 		return
 	}
 	permitted := make(map[string]bool)
-	for _, permission := range slices.Concat(s["permissions"], s["topic_permissions"]) {
+	for _, permission := range s["permissions"] { // A topic permission alone lets nobody in.
 		permitted[permission.Get("user").Str] = true
 	}
 	s["users"] = slices.DeleteFunc(s["users"], func(user gjson.Result) bool { return !permitted[user.Get("name").Str] })
