@@ -76,6 +76,7 @@ func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	x := newExchange(e)
 	h.updateExchangePolicies(x)
 	h.exchanges[e.Name] = x
+	h.additions.Add(1)
 	h.size += x.size()
 	return OpResult{Exchange: &x.Exchange}
 }
@@ -132,10 +133,11 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	}
 	s.ordinal++
 	q.ordinal = s.ordinal
-	q.in = new([]*binding)
+	q.in, q.stamp = new([]*binding), new(stamp)
 	q.policies = newPolicies(h.policies.of(q.Type, q.Name))
 	h.federated.noteQueue(q, q.Policies())
 	h.queues[q.Name] = q
+	h.additions.Add(1)
 	h.size += q.size()
 	s.queues[q.ID] = q
 	s.inGroup[q.Group]++

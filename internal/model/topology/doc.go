@@ -16,7 +16,8 @@
 // State has one writer (Apply) and any number of readers. The owner of a State must separate the
 // writer from the readers with a lock. Readers never modify the State, not even a cache in it.
 // Returned values (*Queue, *Exchange, *User, …) are immutable and may be kept after the lock is
-// released, because a change creates a new value.
+// released, because a change creates a new value. A cached route needs no lock either: its Basis tells
+// whether a change has touched it (basis.go).
 //
 // # Nil errors
 //

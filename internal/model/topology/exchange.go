@@ -18,7 +18,8 @@ type Exchange struct {
 // exchange is an Exchange with its bindings.
 type exchange struct {
 	Exchange
-	kind kind
+	kind  kind
+	stamp *stamp // see basis.go
 	// x.out holds the bindings from this exchange, and x.in holds the bindings to it. The outgoing
 	// bindings are also in the routing index for the exchange's kind.
 	out map[bindingKey]*binding
@@ -43,7 +44,7 @@ type exchange struct {
 }
 
 func newExchange(e Exchange) *exchange {
-	x := &exchange{Exchange: e, kind: kinds[e.EffectiveKind()], alternate: e.Alternate, deduplication: deduplicationOf(&e)}
+	x := &exchange{Exchange: e, kind: kinds[e.EffectiveKind()], stamp: new(stamp), alternate: e.Alternate, deduplication: deduplicationOf(&e)}
 	if e.EffectiveKind() == UpstreamExchangeKind {
 		x.downstream = downstreamOf(e.Arguments)
 	}
@@ -77,6 +78,7 @@ func (x *exchange) attach(b *binding) {
 		x.out = make(map[bindingKey]*binding)
 	}
 	x.out[b.identity()] = b
+	x.stamp.Add(1)
 	switch x.kind {
 	case direct:
 		if x.direct == nil {
@@ -103,6 +105,7 @@ func (x *exchange) attach(b *binding) {
 // REQUIRES: b is attached to x.
 func (x *exchange) detach(b *binding) {
 	delete(x.out, b.identity())
+	x.stamp.Add(1)
 	switch x.kind {
 	case direct:
 		if l := x.direct[b.key]; l.remove(b) {

@@ -78,7 +78,9 @@ func (h *vhost) visibleQueue(name []byte) *Queue {
 
 // visitHistory adds the history queue of x to the walk, unless the message asks not to be stored.
 func (h *vhost) visitHistory(x *exchange, w *walk) {
-	if q := h.queues[x.history]; q != nil && w.headersTable()[noStoreHeader] != true {
+	q := h.queues[x.history]
+	w.Basis.noteQueue(h, q)
+	if q != nil && w.headersTable()[noStoreHeader] != true {
 		w.leaves++
 		w.dst = append(w.dst, q)
 	}

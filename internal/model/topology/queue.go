@@ -40,7 +40,8 @@ type Queue struct {
 	ordinal uint64
 	// This list holds the bindings to this queue, indexed by binding.at. The field is a pointer so
 	// that a Queue can be copied without the lock.
-	in *[]*binding
+	in    *[]*binding
+	stamp *stamp // see basis.go
 }
 
 func newPolicies(a *Applied) *atomic.Pointer[Applied] {

@@ -242,6 +242,7 @@ func (s *State) AccessVersion() uint64 { return s.access }
 // may still hold a *Queue from the old state. From now on, that *Queue reports the policies in s.
 func (s *State) Replace(old *State) {
 	s.access += old.access + 1
+	old.stamp.Add(1) // No route of the old state stays valid.
 	s.links.definitions += old.links.definitions
 	s.links.assignments += old.links.assignments + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies

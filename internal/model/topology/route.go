@@ -23,6 +23,8 @@ type Message struct {
 	IsLocal func(*Queue) bool
 	// Deduplicated, if not nil, is set if the message passes deduplicating exchanges.
 	Deduplicated *[]Deduplicated
+	// Basis, if not nil, records what the route depends on, for a caller that caches the route.
+	Basis *Basis
 }
 
 // walk is the state of routing one message.
@@ -75,14 +77,11 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 		return dst, false, NoSuchVhost(vhost)
 	}
 	before := len(dst)
+	m.Basis.note(s.stamp)
 	if len(name) == 0 {
-		if q := v.visibleQueue(m.Key); q != nil {
-			dst = append(dst, q)
-		}
+		dst = v.appendNamed(dst, m.Key, m.Basis)
 		for _, key := range m.More {
-			if q := v.visibleQueue([]byte(key)); q != nil {
-				dst = append(dst, q)
-			}
+			dst = v.appendNamed(dst, []byte(key), m.Basis)
 		}
 		return sortUnique(dst, before), false, nil
 	}
@@ -112,6 +111,16 @@ func (s *State) RouteMessage(vhost string, name []byte, m Message, dst []*Queue)
 	return w.dst, w.varies, nil
 }
 
+// appendNamed routes a key as the default exchange does: to the queue of that name, if there is one.
+func (v *vhost) appendNamed(dst []*Queue, key []byte, basis *Basis) []*Queue {
+	q := v.visibleQueue(key)
+	basis.noteQueue(v, q)
+	if q == nil {
+		return dst
+	}
+	return append(dst, q)
+}
+
 // sortUnique sorts queues[from:] in the order of their declaration, and removes duplicates there.
 func sortUnique(queues []*Queue, from int) []*Queue {
 	found := queues[from:]
@@ -124,6 +133,7 @@ func sortUnique(queues []*Queue, from int) []*Queue {
 
 // visit adds the destinations to which x routes the message.
 func (v *vhost) visit(x *exchange, w *walk) {
+	w.Basis.note(x.stamp)
 	before := w.leaves
 	switch x.kind {
 	case direct:
@@ -152,6 +162,8 @@ func (v *vhost) visit(x *exchange, w *walk) {
 	if w.leaves == before && x.alternate != "" {
 		if alternate := v.exchanges[x.alternate]; alternate != nil {
 			w.push(alternate)
+		} else {
+			w.Basis.note(v.additions)
 		}
 	}
 	if x.history != "" {

@@ -29,6 +29,7 @@ type State struct {
 	ordinal uint64
 	// access is a counter that rises with each change to users, permissions or vhosts.
 	access      uint64
+	stamp       *stamp // see basis.go
 	formatLevel uint64
 	restarts    uint64
 	hadPolicies bool
@@ -55,6 +56,7 @@ func New() *State {
 
 func empty() *State {
 	return &State{
+		stamp:      new(stamp),
 		vhosts:     make(map[string]*vhost),
 		users:      make(map[string]*user),
 		sessions:   make(map[entry.SessionID]uint64),
@@ -144,6 +146,9 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
 	r := o.apply(s, fx)
+	if !stampsItsChanges(o) {
+		s.stamp.Add(1)
+	}
 	slices.SortFunc(fx.QueuesDeleted[queues:], compareOrdinals)
 	slices.SortFunc(fx.ExchangesDeleted[exchanges:], compareExchanges)
 	for _, q := range fx.QueuesDeleted[queues:] {

@@ -20,7 +20,8 @@ type vhost struct {
 	// parameters holds the JSON values that tools and plugins store.
 	parameters map[parameterKey]storedParameter
 	federated  federated
-	size       int64 // memory used by the vhost's contents, except predeclared exchanges; see State.Size
+	additions  *stamp // see basis.go
+	size       int64  // memory used by the vhost's contents, except predeclared exchanges; see State.Size
 }
 
 func (s *State) addVhost(v Vhost) {
@@ -28,7 +29,7 @@ func (s *State) addVhost(v Vhost) {
 	for _, e := range predeclared(v.Name) {
 		h.exchanges[e.Name] = newExchange(e)
 	}
-	h.federated.changes = &s.links.definitions
+	h.federated.changes, h.additions = &s.links.definitions, new(stamp)
 	s.vhosts[v.Name] = h
 }
 
@@ -66,6 +67,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 			continue
 		}
 		delete(h.exchanges, x.Name)
+		x.stamp.Add(1)
 		h.federated.noteExchange(x, nil)
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
@@ -92,6 +94,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 // removeQueue removes q with its bindings.
 func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	delete(h.queues, q.Name)
+	q.stamp.Add(1)
 	h.federated.noteQueue(q, nil)
 	h.size -= q.size()
 	fx.QueuesDeleted = append(fx.QueuesDeleted, q)

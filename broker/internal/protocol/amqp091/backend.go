@@ -22,7 +22,7 @@ type Metadata interface {
 	// immutable.
 	View(f func(*topology.State))
 	// Version returns a number that changes with every change of the topology. A computed route
-	// stays valid as long as that number is the same.
+	// stays valid as long as that number is the same, and beyond that while its topology.Basis holds.
 	Version() uint64
 	// Relocations returns a number that changes with every step of a queue's relocation. That number
 	// changes before Version does.

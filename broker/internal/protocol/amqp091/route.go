@@ -19,12 +19,13 @@ const maxRoutes = 8192
 // limit. routeBytes is the approximate size of a route, without its names and queues.
 const fewRoutes, routeBytes = 64, 400
 
-// route lists the destination queues for one exchange and routing key. It is valid for one
-// version of the topology. Owned by the connection's reader goroutine.
+// route lists the destination queues for one exchange and routing key. It is valid while its
+// basis holds. Owned by the connection's reader goroutine.
 type route struct {
 	exchange, key []byte
-	relocations   uint64 // value of Metadata.Relocations before the route was computed or last checked
-	relocating    bool   // one of the queues is about to be relocated: see relocation.go
+	basis         topology.Basis // only for a cached route
+	relocations   uint64         // value of Metadata.Relocations before the route was computed or last checked
+	relocating    bool           // one of the queues is about to be relocated: see relocation.go
 	targets       []target
 	// varies says that each message needs a route of its own, for example because of its headers. In
 	// that case the route has no list of targets.
@@ -46,12 +47,12 @@ type target struct {
 	arrival uint64
 }
 
-// size returns the memory used by the route's queue ids and its op, in bytes.
+// size returns the memory used by the route's queue ids, its op and its basis, in bytes.
 func (r *route) size() (bytes int) {
 	for i := range r.targets {
 		bytes += 8 * cap(r.targets[i].queues)
 	}
-	return bytes + cap(r.deduplicated)
+	return bytes + cap(r.deduplicated) + r.basis.Size()
 }
 
 // required returns the ack quorum for a publish to t. The headers of the publish can request a
@@ -64,8 +65,8 @@ func (t *target) required(least replicate.Quorum) replicate.Quorum {
 }
 
 // routeCache caches a connection's routes. A cached route has passed the checks that the exchange
-// exists and that the user may write to it. The cache is dropped when the topology changes. Owned
-// by the reader.
+// exists and that the user may write to it. A route that a change of the topology has touched is
+// replaced at its next use. Owned by the reader.
 type routeCache struct {
 	version uint64
 	last    *route
@@ -79,43 +80,52 @@ type routeCache struct {
 
 // find returns the route of a publish, or the error that the publish causes.
 func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) {
-	// The version is read before the topology, so that a route is never older than the
-	// version under which it is cached.
-	if version := c.server.metadata.Version(); version != rc.version || rc.weight > maxRoutes {
+	if version := c.server.metadata.Version(); version != rc.version {
 		c.adoptRelocations()
-		rc.forget(c)
-		*rc = routeCache{version: version, scratch: rc.scratch, queues: rc.queues}
+		rc.version = version
 	}
-	if r := rc.last; r != nil && string(r.exchange) == string(exchange) && string(r.key) == string(key) {
+	if rc.weight > maxRoutes {
+		rc.forget(c)
+		*rc = routeCache{version: rc.version, scratch: rc.scratch, queues: rc.queues}
+	}
+	if r := rc.last; r != nil && string(r.exchange) == string(exchange) && string(r.key) == string(key) && r.basis.Holds(rc.version) {
 		return r, nil
 	}
 	rc.scratch = append(append(append(rc.scratch[:0], exchange...), 0), key...)
 	if r := rc.routes[string(rc.scratch)]; r != nil {
-		rc.last = r
-		return r, nil
+		if r.basis.Holds(rc.version) {
+			rc.last = r
+			return r, nil
+		}
+		delete(rc.routes, string(rc.scratch))
+		rc.count(c, r, -1)
 	}
-	r, err := rc.make(c, exchange, topology.Message{Key: key})
+	var basis topology.Basis
+	r, err := rc.make(c, exchange, topology.Message{Key: key, Basis: &basis})
 	if err != nil {
 		return nil, err
 	}
 	if r.relocating && c.awaitRelocation(r.relocations) {
 		return rc.find(c, exchange, key)
 	}
-	r.counts = c.server.exchanges.of(c.server.metadata, c.vhost, string(r.exchange))
+	r.basis, r.counts = basis, c.server.exchanges.of(c.server.metadata, c.vhost, string(r.exchange))
 	if rc.routes == nil {
 		rc.routes = make(map[string]*route)
 	}
 	rc.routes[string(rc.scratch)], rc.last = r, r
-	rc.weight++
-	for _, t := range r.targets {
-		rc.weight += len(t.queues)
-	}
-	bytes := int64(routeBytes + 2*len(rc.scratch) + r.size())
-	rc.counted += bytes
-	if c.server.routes.Add(bytes) > c.server.held.limit && len(rc.routes) > fewRoutes {
+	if rc.count(c, r, 1) > c.server.held.limit && len(rc.routes) > fewRoutes {
 		rc.weight = maxRoutes + 1 // The next publish clears the cache.
 	}
 	return r, nil
+}
+
+// count adds (sign 1) or subtracts (sign -1) the size of the route whose key is in rc.scratch. It returns
+// the server's total.
+func (rc *routeCache) count(c *connection, r *route, sign int) int64 {
+	rc.weight += sign * (1 + int(r.fanout))
+	bytes := int64(sign * (routeBytes + 2*len(rc.scratch) + r.size()))
+	rc.counted += bytes
+	return c.server.routes.Add(bytes)
 }
 
 // forget subtracts this cache's size from the server's total.

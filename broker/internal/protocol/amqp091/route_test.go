@@ -66,7 +66,7 @@ func newPublisher(s *Server) *connection {
 	return c
 }
 
-// BenchmarkRouteAfterChange measures the first publish after a change of the topology.
+// BenchmarkRouteAfterChange measures the first publish after a change of the topology that spares its route.
 func BenchmarkRouteAfterChange(b *testing.B) {
 	s := newTestServer(nil, nil)
 	s.metadata = &changingBackend{fakeBackend: fakeBackend{topology: topology.New()}}
@@ -93,10 +93,14 @@ func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 		}
 	}
 	find()
+	refill := func() {
+		c.routes.last.basis = topology.Basis{} // An empty basis never holds.
+		find()
+	}
 	counts := c.routes.last.counts
-	all := testing.AllocsPerRun(100, find)
+	all := testing.AllocsPerRun(100, refill)
 	route := testing.AllocsPerRun(100, func() { _, _ = c.routes.make(c, exchange, topology.Message{Key: key}) })
-	if remembered := all - route; remembered > 3 { // Caching allocates the map, its first entries and the key.
+	if remembered := all - route; remembered > 3 { // Caching allocates the basis, its readings and the key.
 		t.Errorf("making a route takes %v allocations and caching it takes %v; want at most 3 for caching", route, remembered)
 	}
 	if c.routes.last.counts != counts {

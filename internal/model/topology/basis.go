@@ -1,0 +1,75 @@
+package topology
+
+import "sync/atomic"
+
+// A stamp counts the changes of one part of the State that routes depend on:
+//
+//	exchange.stamp   the exchange gains or loses a binding, or is deleted
+//	Queue.stamp      the queue is deleted
+//	vhost.additions  the vhost gains a queue or an exchange
+//	State.stamp      any op for which stampsItsChanges is false is applied, or the State is replaced
+//
+// Stamps are atomic, so that publishers read them without the State's lock. Each is allocated on its
+// own, so that a cached route does not keep a deleted object in memory. They are in no checkpoint.
+type stamp = atomic.Uint64
+
+// stampsItsChanges reports whether an op raises the stamps of all that it changes. These are the ops
+// that clients send all the time. Every other op invalidates all routes, which is always safe.
+func stampsItsChanges(o op) bool {
+	switch o.(type) {
+	case declareQueue, deleteQueue, deleteOwned, bind, unbind, declareExchange, deleteExchange:
+		return true
+	}
+	return false
+}
+
+// Basis records the parts of the topology from which a route was computed: see Message.Basis. It
+// covers the route's queues with their groups and policies, the user's rights, the members and the
+// format level. One goroutine owns it.
+type Basis struct {
+	readings []reading
+	version  uint64 // the last version at which the readings were current
+}
+
+type reading struct {
+	stamp *stamp
+	value uint64
+}
+
+// note records the value of a stamp. b may be nil.
+func (b *Basis) note(s *stamp) {
+	if b == nil {
+		return
+	}
+	if b.readings == nil {
+		b.readings = make([]reading, 0, 2) // Most routes depend on the State and on one exchange or queue.
+	}
+	b.readings = append(b.readings, reading{s, s.Load()})
+}
+
+// Holds reports whether the route is still right. It needs no lock. It costs one comparison if the
+// version is that of the last call, and otherwise one load for each exchange on the route.
+// REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after Replace.
+func (b *Basis) Holds(version uint64) bool {
+	if version != b.version {
+		for _, r := range b.readings {
+			if r.stamp.Load() != r.value {
+				return false
+			}
+		}
+		b.version = version
+	}
+	return b.readings != nil
+}
+
+// Size returns the bytes that b has allocated.
+func (b *Basis) Size() int { return 16 * cap(b.readings) }
+
+// noteQueue records the result of looking a queue up by its name. q is nil if there was none.
+func (b *Basis) noteQueue(v *vhost, q *Queue) {
+	if q == nil {
+		b.note(v.additions)
+	} else {
+		b.note(q.stamp)
+	}
+}
