@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
@@ -78,6 +79,7 @@ type Broker struct {
 	cluster      *cluster.Cluster
 	bodies       *bodies.Source
 	metadata     *metadata.Store
+	logins       *login.Checker
 	deadLetters  *deadletter.Worker
 	relocator    *relocation.Worker
 	member       *membership.Member

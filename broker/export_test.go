@@ -16,7 +16,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
-	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -39,7 +38,7 @@ var NewMessages = (*Broker).newMessages
 
 func (b *Broker) Config() Config                                        { return b.config }
 func (b *Broker) Log() *log.Log                                         { return b.log }
-func (b *Broker) Metadata() *metadata.Store                             { return b.metadata }
+func (b *Broker) Metadata() backend                                     { return backend{b.metadata, b.logins} }
 func (b *Broker) Layout() *cluster.Layout                               { return b.layout }
 func (b *Broker) Cluster() *cluster.Cluster                             { return b.cluster }
 func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return &b.groups }

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/relocation"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
@@ -126,12 +127,19 @@ func (b *Broker) openGateways(m *topology.Members) {
 	}
 }
 
+// backend implements amqp091.Metadata.
+type backend struct {
+	*metadata.Store
+	*login.Checker
+}
+
 func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
 		Cluster: b.cluster, Counters: b.counters, Observer: events{b}, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger,
 	}, state)
+	b.logins = &login.Checker{Topology: b.metadata.View, Stopping: b.life.Context(), Log: b.logger}
 	b.servers.Put(entry.Topology, b.metadata.Server())
 	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
 }

@@ -127,7 +127,7 @@ func (b *Broker) loadDefinitions(ctx context.Context) (err error) {
 			return err
 		}
 		if c.RemoteGuest {
-			b.metadata.AdmitRemoteGuest()
+			b.logins.AdmitRemoteGuest()
 		}
 		return nil
 	}

@@ -126,7 +126,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.ResumeAMQP(); err != nil {
 		return err
 	}
-	b.server = amqp091.New(b.metadata, b.amqpConfig(limits))
+	b.server = amqp091.New(backend{b.metadata, b.logins}, b.amqpConfig(limits))
 	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
 		b.life.Spawn(func() {
 			if err := b.server.Serve(l); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // Admit implements httpserver.Authenticator.
-func (s *Source) Admit(user string, remote net.Addr) error { return s.Metadata.Admit(user, remote) }
+func (s *Source) Admit(user string, remote net.Addr) error { return s.Logins.Admit(user, remote) }
 
 // SessionKey implements httpserver.Authenticator.
 func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err error) {

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
@@ -63,6 +64,7 @@ type Components struct {
 	Gateways    *base.Table[entry.GroupID, *gateway.Client]
 	QueueGroups *base.Table[entry.GroupID, *queuegroup.Group]
 	Metadata    *metadata.Store
+	Logins      *login.Checker
 	// Membership tracks the other brokers.
 	Membership *cluster.Cluster
 	Member     *membership.Member
@@ -119,7 +121,7 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 	if err := s.Opened(); err != nil {
 		return err
 	}
-	err := s.Metadata.Authenticate(ctx, user, password, remote)
+	err := s.Logins.Authenticate(ctx, user, password, remote)
 	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
 		return fmt.Errorf("%w: %w", apitypes.ErrNotReady, cmp.Or(s.notServing(), err))
 	}

@@ -78,18 +78,3 @@ func (m *Store) DropLockedGuest(ctx context.Context) (err error) {
 	}
 	return err
 }
-
-// AdmitRemoteGuest lets guest log in at this broker from any address, and logs a warning.
-func (m *Store) AdmitRemoteGuest() {
-	m.remoteGuest.Store(true)
-	var exists, known bool
-	m.View(func(t *topology.State) { exists, known = t.User(topology.Guest) != nil, t.GuestHasDefaultPassword() })
-	switch {
-	case known:
-		m.Logger.Warn("guest can log in from other hosts, with the well-known password: create another administrator, and delete guest")
-	case exists:
-		m.Logger.Warn("guest can log in from other hosts")
-	default:
-		m.Logger.Warn("guest can log in from other hosts if that user is created")
-	}
-}

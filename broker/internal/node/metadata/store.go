@@ -65,8 +65,6 @@ type Store struct {
 	replica     replica
 	assignments assignments
 	alarm       memoryAlarm
-	logins      logins
-	remoteGuest atomic.Bool // see AdmitRemoteGuest
 	// abandoned counts the deletions of auto-delete queues that are still in progress, although no
 	// client waits for them any more.
 	abandoned atomic.Int64

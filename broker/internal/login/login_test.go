@@ -1,4 +1,4 @@
-package metadata
+package login
 
 import (
 	"bytes"
@@ -18,16 +18,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-func loginStore(t *testing.T) (m *Store, lines *bytes.Buffer) {
+func newChecker(t *testing.T) (m *Checker, lines *bytes.Buffer) {
 	lines = new(bytes.Buffer)
-	return New(Config{Context: t.Context(), Logger: slog.New(slog.NewTextHandler(lines, nil))}, topology.New()), lines
+	state := topology.New()
+	view := func(f func(*topology.State)) { f(state) }
+	return &Checker{Topology: view, Stopping: t.Context(), Log: slog.New(slog.NewTextHandler(lines, nil))}, lines
 }
 
 func from(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 4000} }
 
 func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, lines := loginStore(t)
+		m, lines := newChecker(t)
 		var guesses atomic.Int64
 		ended := time.Now().Add(10 * time.Second)
 		var guessing sync.WaitGroup
@@ -64,7 +66,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 
 // guess uses up the unthrottled login attempts of 127.0.0.1, then sends n wrong passwords concurrently.
 // It returns once each of those logins has either got its answer or begun to wait.
-func guess(ctx context.Context, m *Store, n int, user func(int) string) *sync.WaitGroup {
+func guess(ctx context.Context, m *Checker, n int, user func(int) string) *sync.WaitGroup {
 	for range freeGuesses {
 		_ = m.Authenticate(ctx, "nobody", "wrong", from("127.0.0.1"))
 	}
@@ -94,14 +96,14 @@ func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
 		{"too many waiting logins from the address", 2000, strconv.Itoa, 0, base.ErrLoginUnchecked},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			m, _ := loginStore(t)
+			m, _ := newChecker(t)
 			all, began := guess(t.Context(), m, c.guesses, c.user), time.Now()
 			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); !errors.Is(err, c.want) || time.Since(began) > c.wait {
 				t.Errorf("%s: got %v after %v, want %v within %v", c.name, err, time.Since(began), c.want, c.wait)
 			}
 			all.Wait()
-			if g := m.logins.guessers[networkOf(from("127.0.0.1"))]; m.logins.waiting+g.waiting+len(g.names)+len(g.turns) != 0 {
-				t.Errorf("%s: want no waiting logins at the end, got %d and %+v", c.name, m.logins.waiting, g)
+			if g := m.guessers[networkOf(from("127.0.0.1"))]; m.waiting+g.waiting+len(g.names)+len(g.turns) != 0 {
+				t.Errorf("%s: want no waiting logins at the end, got %d and %+v", c.name, m.waiting, g)
 			}
 		})
 	}
@@ -109,7 +111,7 @@ func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
 
 func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, _ := loginStore(t)
+		m, _ := newChecker(t)
 		ctx, hangUp := context.WithCancel(t.Context())
 		defer guess(ctx, m, 400, strconv.Itoa).Wait()
 		hangUp()
@@ -123,7 +125,7 @@ func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 
 func TestOccasionalWrongPasswordsAreNotThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, _ := loginStore(t)
+		m, _ := newChecker(t)
 		for range 60 { // A client retries with a wrong password.
 			_ = m.Authenticate(t.Context(), "app", "old", from("127.0.0.1"))
 			began := time.Now()
@@ -145,11 +147,11 @@ func TestNetworkOfGroupsAddressesByMachine(t *testing.T) {
 }
 
 func TestGuesserTableIsBounded(t *testing.T) {
-	m, _ := loginStore(t)
+	m, _ := newChecker(t)
 	for i := range 3 * maxGuessers {
-		m.logins.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())))
+		m.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())))
 	}
-	if n := len(m.logins.guessers); n > maxGuessers {
+	if n := len(m.guessers); n > maxGuessers {
 		t.Errorf("%d addresses are remembered, want at most %d", n, maxGuessers)
 	}
 }

@@ -1,11 +1,17 @@
-package metadata
+// Package login decides who may log in, for every protocol and for the HTTP API. It checks passwords
+// against the topology's users, keeps the user "guest" on loopback, and slows down an address that sends
+// wrong passwords. Another source of users belongs in Checker.verify, behind that throttle. The topology
+// decides what a user may do after the login.
+package login
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -56,53 +62,73 @@ type userWaiters struct {
 	waiting int
 }
 
-// logins tracks the addresses that send wrong passwords.
-type logins struct {
-	mu       sync.Mutex
-	guessers map[netip.Prefix]*guesser
-	waiting  int
+// Checker checks the logins at one broker. Its methods are safe from any goroutine.
+type Checker struct {
+	Topology func(func(*topology.State)) // runs a function under the topology's read lock
+	Stopping context.Context             // ends when the broker stops
+	Log      *slog.Logger
+
+	remoteGuest atomic.Bool // see AdmitRemoteGuest
+	mu          sync.Mutex  // guards the fields below
+	guessers    map[netip.Prefix]*guesser
+	waiting     int
 }
 
 // Authenticate checks a user's password. It also checks that the user "guest" connects from loopback.
 // If the address has sent too many wrong passwords, Authenticate first waits until the login gets a
 // turn or ctx ends. Errors are marked with base.Logged, and wrap base.ErrLoginUnchecked if the
 // password was not checked.
-func (m *Store) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
+func (c *Checker) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
 	from := networkOf(remote)
-	endTurn, err := m.logins.awaitTurn(ctx, from, user)
+	endTurn, err := c.awaitTurn(ctx, from, user)
 	if err == nil {
-		err = m.verify(user, password, remote)
+		err = c.verify(user, password, remote)
 	}
 	if endTurn != nil {
 		if err != nil {
-			_ = base.Sleep(m.Context, guessPause) // Don't use ctx: a disconnect must not shorten the turn.
+			_ = base.Sleep(c.Stopping, guessPause) // Don't use ctx: a disconnect must not shorten the turn.
 		}
 		endTurn()
 	}
 	if err == nil {
 		return nil
 	}
-	if more, say := m.logins.refused(from); say {
-		m.Logger.Warn("login refused", "user", user, "remote", remote, "err", err, "unlogged refusals", more)
+	if more, say := c.refused(from); say {
+		c.Log.Warn("login refused", "user", user, "remote", remote, "err", err, "unlogged refusals", more)
 	}
 	return base.Logged(err)
 }
 
-func (m *Store) verify(user, password string, remote net.Addr) error {
+func (c *Checker) verify(user, password string, remote net.Addr) error {
 	ok := false
-	m.View(func(s *topology.State) { ok = s.VerifyPassword(user, password) })
+	c.Topology(func(s *topology.State) { ok = s.VerifyPassword(user, password) })
 	if !ok {
 		return errPassword
 	}
-	return m.Admit(user, remote)
+	return c.Admit(user, remote)
 }
 
 // Admit returns nil if the user may connect from remote.
-func (m *Store) Admit(user string, remote net.Addr) error {
-	if user == topology.Guest && !m.remoteGuest.Load() && !cluster.IsLoopback(remote) {
+func (c *Checker) Admit(user string, remote net.Addr) error {
+	if user == topology.Guest && !c.remoteGuest.Load() && !cluster.IsLoopback(remote) {
 		return errLoopback
 	}
 	return nil
+}
+
+// AdmitRemoteGuest lets guest log in at this broker from any address, and logs a warning.
+func (c *Checker) AdmitRemoteGuest() {
+	c.remoteGuest.Store(true)
+	var exists, known bool
+	c.Topology(func(t *topology.State) { exists, known = t.User(topology.Guest) != nil, t.GuestHasDefaultPassword() })
+	switch {
+	case known:
+		c.Log.Warn("guest can log in from other hosts, with the well-known password: create another administrator, and delete guest")
+	case exists:
+		c.Log.Warn("guest can log in from other hosts")
+	default:
+		c.Log.Warn("guest can log in from other hosts if that user is created")
+	}
 }
 
 // networkOf returns the network whose logins share a rate limit with remote. For IPv4 this is the
@@ -122,12 +148,12 @@ func networkOf(remote net.Addr) netip.Prefix {
 
 // awaitTurn waits until a password may be checked. It returns the function that ends the
 // turn, or nil if the address needs no turns.
-func (l *logins) awaitTurn(ctx context.Context, from netip.Prefix, user string) (end func(), err error) {
-	g, same, err := l.beginWaiting(from, user)
+func (c *Checker) awaitTurn(ctx context.Context, from netip.Prefix, user string) (end func(), err error) {
+	g, same, err := c.beginWaiting(from, user)
 	if g == nil {
 		return nil, err
 	}
-	defer l.endWaiting(g, user)
+	defer c.endWaiting(g, user)
 	select {
 	case same.asking <- struct{}{}:
 		defer func() { <-same.asking }()
@@ -143,10 +169,10 @@ func (l *logins) awaitTurn(ctx context.Context, from netip.Prefix, user string) 
 }
 
 // beginWaiting registers a waiting login. It returns a nil guesser if the login need not wait.
-func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *userWaiters, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	g := l.guessers[from]
+func (c *Checker) beginWaiting(from netip.Prefix, user string) (*guesser, *userWaiters, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g := c.guessers[from]
 	if g == nil || g.guesses.Tokens() >= 1 {
 		return nil, nil, nil
 	}
@@ -154,20 +180,20 @@ func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *userWa
 	if same == nil {
 		same = &userWaiters{asking: make(chan struct{}, 1)}
 	}
-	if same.waiting == maxWaitingByName || g.waiting == maxWaitingByAddress || l.waiting == maxWaiting {
+	if same.waiting == maxWaitingByName || g.waiting == maxWaitingByAddress || c.waiting == maxWaiting {
 		return nil, nil, base.ErrLoginUnchecked
 	}
 	g.names[user] = same
 	same.waiting++
 	g.waiting++
-	l.waiting++
+	c.waiting++
 	return g, same, nil
 }
 
-func (l *logins) endWaiting(g *guesser, user string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.waiting--
+func (c *Checker) endWaiting(g *guesser, user string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waiting--
 	g.waiting--
 	if g.names[user].waiting--; g.names[user].waiting == 0 {
 		delete(g.names, user)
@@ -176,17 +202,17 @@ func (l *logins) endWaiting(g *guesser, user string) {
 
 // refused counts a refusal. It returns the number of refusals suppressed since the last
 // log line, and whether to log this refusal.
-func (l *logins) refused(from netip.Prefix) (more int, say bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	g := l.guessers[from]
+func (c *Checker) refused(from netip.Prefix) (more int, say bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g := c.guessers[from]
 	if g == nil {
-		l.makeRoom()
+		c.makeRoom()
 		g = &guesser{
 			guesses: rate.NewLimiter(1, freeGuesses), lines: rate.NewLimiter(rate.Every(lineInterval), freeLines),
 			turns: make(chan struct{}, maxGuesses), names: make(map[string]*userWaiters),
 		}
-		l.guessers[from] = g
+		c.guessers[from] = g
 	}
 	g.guesses.Allow()
 	if !g.lines.Allow() {
@@ -197,19 +223,19 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	return more, true
 }
 
-// makeRoom shrinks l.guessers if it is full. It drops the addresses that have regained all their free
+// makeRoom shrinks c.guessers if it is full. It drops the addresses that have regained all their free
 // guesses. It also drops arbitrary addresses until at most half remain. It costs O(maxGuessers), which
 // is amortized O(1) per new address.
-func (l *logins) makeRoom() {
-	if l.guessers == nil {
-		l.guessers = make(map[netip.Prefix]*guesser)
+func (c *Checker) makeRoom() {
+	if c.guessers == nil {
+		c.guessers = make(map[netip.Prefix]*guesser)
 	}
-	if len(l.guessers) < maxGuessers {
+	if len(c.guessers) < maxGuessers {
 		return
 	}
-	for from, g := range l.guessers {
-		if len(l.guessers) > maxGuessers/2 || g.guesses.Tokens() >= freeGuesses {
-			delete(l.guessers, from)
+	for from, g := range c.guessers {
+		if len(c.guessers) > maxGuessers/2 || g.guesses.Tokens() >= freeGuesses {
+			delete(c.guessers, from)
 		}
 	}
 }
