@@ -2,16 +2,15 @@ package broker_test
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -24,18 +23,21 @@ import (
 func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
-	s := b.Source()
 	b.SetReady()
-	root := topology.User{Name: "root", PasswordHash: metadata.HashPassword("toor"), Tags: []string{topology.Administrator}}
-	_, err := s.PutUser(t.Context(), root)
-	bt.Must(t, err)
-	ended := make(chan error, 2)
+	api := httpserver.New(httpserver.Config{Source: b.Source(), Metrics: metrics.NewRegistry()})
+	call := func(method, path string, body, result any) int {
+		status, _ := api.Call(t.Context(), topology.Operator, method, path, body, result)
+		return status
+	}
+	call("PUT", "users/root", map[string]string{"password": "toor", "tags": topology.Administrator}, nil)
+	ended := make(chan int, 2)
 	for _, name := range []string{"root", "guest"} {
-		go func() { ended <- s.DeleteUser(t.Context(), name) }()
+		go func() { ended <- call("DELETE", "users/"+name, nil, nil) }()
 	}
 	first, second := <-ended, <-ended
-	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), apitypes.ErrRefused) || len(s.Users()) != 1 {
-		t.Errorf("the deletes returned %v and %v, and %d users are left; want one refusal and 1 user", first, second, len(s.Users()))
+	var left []apitypes.User
+	if call("GET", "users", nil, &left); min(first, second) != 204 || max(first, second) != 409 || len(left) != 1 {
+		t.Errorf("the deletes returned %d and %d, and %d users are left; want 204, 409 and 1 user", first, second, len(left))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // maxShownCases limits the cases that a response lists for each reason.
@@ -39,7 +40,7 @@ func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string
 		in = func(vhost string) bool { return vhost == args[0] }
 	}
 	shown := make(map[string]bool) // Permissions are checked here, so that no lock is held meanwhile.
-	for _, v := range s.config.Source.Vhosts() {
+	for _, v := range read(s.topology, (*topology.State).Vhosts) {
 		shown[v.Name] = in(v.Name)
 	}
 	writeJSON(w, s.rates.attention(shown).shownTo(viewer))

@@ -21,8 +21,8 @@ const (
 
 func (s *Server) backupRoutes() []route {
 	return []route{
-		{"backup", administrating, map[string]handler{http.MethodGet: s.backup}},
-		{"restore", administrating, map[string]handler{http.MethodPost: s.restore}},
+		{"backup", administrating, onGet(s.backup)},
+		{"restore", administrating, onPost(s.restore)},
 	}
 }
 

@@ -15,11 +15,9 @@ func (s *Server) consumers(w http.ResponseWriter, r *http.Request, _ []string) {
 // consumersOf lists a vhost's consumers. As in RabbitMQ, users need no permissions in the vhost to
 // see their own consumers.
 func (s *Server) consumersOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if _, ok := s.findVhost(args[0]); !ok {
-		notFound(w)
-		return
+	if checkFound(w, s.hasVhost(args[0])) {
+		s.writeConsumers(w, r, func(c *apitypes.Consumer) bool { return c.Queue.Vhost == args[0] })
 	}
-	s.writeConsumers(w, r, func(c *apitypes.Consumer) bool { return c.Queue.Vhost == args[0] })
 }
 
 // writeConsumers lists consumers. Users without the monitoring right see only their own.

@@ -27,9 +27,9 @@ type Control interface {
 func (s *Server) controlRoutes() []route {
 	return []route{
 		{"broker/settings", administrating, map[string]handler{http.MethodPut: s.putSettings}},
-		{"broker/clients", monitoring, map[string]handler{http.MethodGet: s.clients}},
-		{"broker/stop", administrating, map[string]handler{http.MethodPost: s.stopBroker}},
-		{"broker/collect-garbage", administrating, map[string]handler{http.MethodPost: collectGarbage}},
+		{"broker/clients", monitoring, onGet(s.clients)},
+		{"broker/stop", administrating, onPost(s.stopBroker)},
+		{"broker/collect-garbage", administrating, onPost(collectGarbage)},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
 
@@ -115,7 +116,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
 		})
 	}
-	for _, p := range s.config.Source.Policies() {
+	for _, p := range read(s.topology, (*topology.State).Policies) {
 		if in(p.Vhost) && !p.Operator {
 			d.Policies = append(d.Policies, policyDefinition{named(p.Vhost), p.Name, newPolicyRequest(&p)})
 		}
@@ -149,16 +150,16 @@ func compareExported(a, b apitypes.Binding) int {
 func predeclared(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
 
 func (s *Server) exportAccess(d *exportFile) {
-	for _, v := range views(s.config.Source.Users(), s.userViewer()) {
+	for _, v := range read(s.topology, userViews) {
 		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: marshal(v.Limits)}})
 	}
-	for _, v := range s.config.Source.Vhosts() {
+	for _, v := range read(s.topology, (*topology.State).Vhosts) {
 		kind := v.QueueType(s.config.DefaultQueueType)
 		says := vhostRequest{Description: v.Description, Tags: tagList{true, notNil(v.Tags)}, QueueType: &kind, Tracing: false}
 		d.Vhosts = append(d.Vhosts, vhostDefinition{v.Name, says, &says})
 	}
-	d.Permissions = views(s.config.Source.Permissions(), newPermissionView)
-	d.TopicPermissions = views(s.config.Source.TopicPermissions(), newTopicPermissionView)
+	d.Permissions = views(read(s.topology, (*topology.State).Permissions), newPermissionView)
+	d.TopicPermissions = views(read(s.topology, (*topology.State).TopicPermissions), newTopicPermissionView)
 	d.GlobalParameters = views(s.keptGlobalParameters(), newGlobalParameterView)
 }
 

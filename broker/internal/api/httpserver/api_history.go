@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // maxHistoryAge is the largest value of the parameters "age" and "incr", in seconds.
@@ -28,7 +29,7 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 	viewer, vhosts := viewerOf(r), args
 	all := len(args) == 0 && viewer.has(monitoring) // The overview's totals follow the same rule.
 	if len(args) == 0 && !all {
-		for _, v := range s.config.Source.Vhosts() {
+		for _, v := range read(s.topology, (*topology.State).Vhosts) {
 			if viewer.mayAccess(v.Name) {
 				vhosts = append(vhosts, v.Name)
 			}

@@ -2,23 +2,20 @@ package httpserver
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// limitNames lists the valid limit names. The key is false for vhosts and true for users.
-var limitNames = map[bool][]string{false: {"max-connections", "max-queues"}, true: {"max-connections", "max-channels"}}
-
 func (s *Server) limitRoutes() []route {
-	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
 	changes := func(user bool) map[string]handler {
 		return map[string]handler{
 			http.MethodPut: func(w http.ResponseWriter, r *http.Request, args []string) {
@@ -30,18 +27,27 @@ func (s *Server) limitRoutes() []route {
 		}
 	}
 	return []route{
-		{"vhost-limits", managing, get(s.vhostLimits)},
-		{"vhost-limits/*", managing, get(s.vhostLimits)},
+		{"vhost-limits", managing, onGet(s.vhostLimits)},
+		{"vhost-limits/*", managing, onGet(s.vhostLimits)},
 		{"vhost-limits/*/*", administrating, changes(false)},
-		{"user-limits", managing, get(s.userLimits)},
-		{"user-limits/*", managing, get(s.userLimits)},
+		{"user-limits", managing, onGet(s.userLimits)},
+		{"user-limits/*", managing, onGet(s.userLimits)},
 		{"user-limits/*/*", administrating, changes(true)},
 	}
 }
 
+// allLimits returns the limits of the vhosts and users that have any. The topology never modifies the inner maps.
+func allLimits(state *topology.State) map[topology.LimitOf]apitypes.Limits {
+	limits := make(map[topology.LimitOf]apitypes.Limits)
+	for _, of := range state.Limited() {
+		limits[of] = apitypes.Limits(state.LimitsOf(of))
+	}
+	return limits
+}
+
 // writeLimits lists the limits of all vhosts or users, or only of the one named in args.
 func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, args []string, sees func(name string) bool) {
-	limits := s.config.Source.Limits()
+	limits := read(s.topology, allLimits)
 	list := filter(slices.Collect(maps.Keys(limits)), func(of *topology.LimitOf) bool {
 		return of.User == user && (len(args) == 0 || of.Name == args[0]) && sees(of.Name)
 	})
@@ -59,31 +65,23 @@ func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []stri
 	if viewer := viewerOf(r); !viewer.has(monitoring) {
 		sees = viewer.cachedMayAccess()
 	}
-	if len(args) > 0 {
-		if _, there := s.findVhost(args[0]); !there {
-			notFound(w)
-			return
-		}
+	if checkFound(w, len(args) == 0 || s.hasVhost(args[0])) {
+		s.writeLimits(w, r, false, args, sees)
 	}
-	s.writeLimits(w, r, false, args, sees)
 }
 
 func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) > 0 {
-		if _, there := s.config.Source.User(args[0]); !there {
-			notFound(w)
-			return
-		}
+	if checkFound(w, len(args) == 0 || s.findUser(args[0]) != nil) {
+		s.writeLimits(w, r, true, args, func(string) bool { return true })
 	}
-	s.writeLimits(w, r, true, args, func(string) bool { return true })
 }
 
 // parseLimit parses one limit. If the limit is invalid, the second result is RabbitMQ's error text.
 func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most int64, problem string) {
 	switch {
-	case !slices.Contains(limitNames[of.User], name) && of.User:
+	case !of.KnowsLimit(name) && of.User:
 		return 0, fmt.Sprintf("Unrecognised terms [{<<%q>>,%s}] in user-limits", name, text)
-	case !slices.Contains(limitNames[of.User], name):
+	case !of.KnowsLimit(name):
 		return 0, invalid(fmt.Sprintf("Unrecognised terms [{<<%q>>,%s}] in limits", name, text))
 	case string(text) != "null" && json.Unmarshal(text, &most) == nil:
 		return most, ""
@@ -104,35 +102,46 @@ func decodeLimits(text []byte) (values map[string]json.RawMessage, ok bool) {
 	return values, json.Unmarshal(text, &values) == nil && values != nil
 }
 
-// parseLimits converts the limits of a vhost or a user to the argument of PutLimits.
-func parseLimits(of topology.LimitOf, values map[string]json.RawMessage) (change map[string]*int64, problem string) {
-	change = make(map[string]*int64)
+// parseLimits converts the limits of a vhost or a user to the argument of putLimits.
+func parseLimits(of topology.LimitOf, values map[string]json.RawMessage) (change definitions.Limits, problem string) {
+	change = definitions.Limits{Of: of, Most: make(map[string]*int64)}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		most, problem := parseLimit(of, name, values[name])
 		if problem != "" {
-			return nil, problem
+			return change, problem
 		}
-		change[name] = &most
+		change.Most[name] = &most
 	}
 	return change, ""
 }
 
-// valueRequest is the body of a request that sets a value.
-type valueRequest struct {
-	Value json.RawMessage `json:"value"`
+// putLimits atomically changes limits. It returns ErrNotFound if there is no such vhost or user.
+func (s *Server) putLimits(ctx context.Context, l definitions.Limits) error {
+	if l.Of.User && s.findUser(l.Of.Name) == nil || !l.Of.User && !s.hasVhost(l.Of.Name) {
+		return apitypes.ErrNotFound
+	}
+	old := read(s.topology, func(state *topology.State) topology.Limits { return state.LimitsOf(l.Of) })
+	maps.DeleteFunc(l.Most, func(name string, most *int64) bool {
+		_, isSet := old[name]
+		return most == nil && !isSet
+	})
+	if len(l.Most) == 0 {
+		return nil
+	}
+	_, err := s.submit(ctx, edit{ops: l.AppendOps(nil)})
+	return err
 }
 
-// decodeValue returns the request's value. If there is none, it writes the error response.
+// decodeValue returns the field "value" of the request's body. If there is none, it writes the error response.
 func decodeValue(w http.ResponseWriter, r *http.Request) (json.RawMessage, bool) {
-	var body valueRequest
+	var body struct{ Value json.RawMessage }
 	if !decode(w, r, &body) {
 		return nil, false
 	}
 	if body.Value == nil {
-		badRequest(w, "[{key_missing,value}]") // RabbitMQ uses this text.
-		return nil, false
+		badRequest(w, keyMissing("value"))
 	}
-	return body.Value, true
+	return body.Value, body.Value != nil
 }
 
 func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
@@ -140,13 +149,12 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 	if !ok {
 		return
 	}
-	most, problem := parseLimit(of, name, value)
-	if problem != "" {
-		badRequest(w, problem)
+	change, problem := parseLimits(of, map[string]json.RawMessage{name: value})
+	if !checkValid(w, problem) {
 		return
 	}
-	s.change(w, r, "limit put over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
-		err := s.config.Source.PutLimits(r.Context(), of, map[string]*int64{name: &most})
+	s.change(w, r, "limit put over http", of.Name+" "+name, func(r *http.Request) (bool, error) {
+		err := s.putLimits(r.Context(), change)
 		if of.User && errors.Is(err, apitypes.ErrNotFound) {
 			err = fmt.Errorf("%w: no_such_user: %s", apitypes.ErrInvalid, of.Name) // RabbitMQ uses this status code and text.
 		}
@@ -156,10 +164,10 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.Li
 
 // deleteLimit removes a limit. A missing limit is not an error.
 func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
-	s.change(w, r, "limit deleted over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
-		if !slices.Contains(limitNames[of.User], name) {
+	s.change(w, r, "limit deleted over http", of.Name+" "+name, func(r *http.Request) (bool, error) {
+		if !of.KnowsLimit(name) {
 			return false, nil
 		}
-		return false, s.config.Source.PutLimits(r.Context(), of, map[string]*int64{name: nil})
+		return false, s.putLimits(r.Context(), definitions.Limits{Of: of, Most: map[string]*int64{name: nil}})
 	})
 }

@@ -13,25 +13,23 @@ import (
 // linkRoutes returns MirrorMQ's routes for links of all kinds, and RabbitMQ's routes for shovels and
 // federation links.
 func (s *Server) linkRoutes() []route {
-	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
-	remove := func(h handler) map[string]handler { return map[string]handler{http.MethodDelete: h} }
 	return []route{
-		{"links", managing, get(s.links)},
-		{"links/*", managing, get(s.links)},
-		{"links/*/*/*/restart", managing, map[string]handler{http.MethodPost: s.restartLink}},
-		{"health/checks/links", monitoring, get(s.checkLinks)},
-		{"health/checks/links/*", monitoring, get(s.checkLinks)},
-		{"shovels", monitoring, get(s.shovels)},
-		{"shovels/*", monitoring, get(s.shovels)},
+		{"links", managing, onGet(s.links)},
+		{"links/*", managing, onGet(s.links)},
+		{"links/*/*/*/restart", managing, onPost(s.restartLink)},
+		{"health/checks/links", monitoring, onGet(s.checkLinks)},
+		{"health/checks/links/*", monitoring, onGet(s.checkLinks)},
+		{"shovels", monitoring, onGet(s.shovels)},
+		{"shovels/*", monitoring, onGet(s.shovels)},
 		{"shovels/vhost/*/*", managing, map[string]handler{
 			http.MethodGet: s.only(monitoring, s.shovel), http.MethodDelete: s.only(policymaking, s.deleteShovel),
 		}},
-		{"shovels/vhost/*/*/restart", policymaking, remove(s.restartShovel)},
-		{"federation-links", managing, get(s.federationLinks(false))},
-		{"federation-links/state/down", managing, get(s.federationLinks(true))},
-		{"federation-links/*", managing, get(s.federationLinks(false))},
-		{"federation-links/*/state/down", managing, get(s.federationLinks(true))},
-		{"federation-links/vhost/*/*/*/restart", policymaking, remove(s.restartFederationLink)},
+		{"shovels/vhost/*/*/restart", policymaking, onDelete(s.restartShovel)},
+		{"federation-links", managing, onGet(s.federationLinks(false))},
+		{"federation-links/state/down", managing, onGet(s.federationLinks(true))},
+		{"federation-links/*", managing, onGet(s.federationLinks(false))},
+		{"federation-links/*/state/down", managing, onGet(s.federationLinks(true))},
+		{"federation-links/vhost/*/*/*/restart", policymaking, onDelete(s.restartFederationLink)},
 	}
 }
 

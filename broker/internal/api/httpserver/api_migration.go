@@ -35,13 +35,11 @@ func (s *Server) migrationRoutes() []route {
 		return nil
 	}
 	routes := []route{
-		{"migration", administrating, map[string]handler{
-			http.MethodGet: s.migration, http.MethodPut: s.startMigration, http.MethodDelete: s.cancelMigration,
-		}},
-		{"migration/look", administrating, map[string]handler{http.MethodPost: s.lookAtOldBroker}},
+		{"migration", administrating, managed(s.migration, s.startMigration, s.cancelMigration)},
+		{"migration/look", administrating, onPost(s.lookAtOldBroker)},
 	}
 	for _, request := range []string{"drain", "finish", "back", "forward"} {
-		routes = append(routes, route{"migration/" + request, administrating, map[string]handler{http.MethodPost: s.changeMigration(request)}})
+		routes = append(routes, route{"migration/" + request, administrating, onPost(s.changeMigration(request))})
 	}
 	return routes
 }
@@ -136,7 +134,7 @@ func (s *Server) Call(ctx context.Context, user, method, path string, body, resu
 	if err != nil {
 		return http.StatusBadRequest, err
 	}
-	if _, isUser := s.config.Source.User(user); user == topology.Operator && !isUser { // An older release allowed a real user to have that name.
+	if user == topology.Operator && s.findUser(user) == nil { // An older release allowed a real user to have that name.
 		r = s.withOperator(r)
 	} else {
 		r = s.withViewer(r, user)

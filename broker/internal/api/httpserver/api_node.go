@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -205,7 +206,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 		return
 	}
 	if body.Name == nil || *body.Name == "" {
-		badRequest(w, "[{key_missing,name}]") // RabbitMQ uses this text.
+		badRequest(w, keyMissing("name"))
 		return
 	}
 	s.change(w, r, "cluster name set over http", *body.Name, func(r *http.Request) (bool, error) {
@@ -223,7 +224,7 @@ func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []str
 
 // hashPassword hashes a password for use in a definitions file.
 func (s *Server) hashPassword(w http.ResponseWriter, _ *http.Request, args []string) {
-	writeJSON(w, object{"ok": base64.StdEncoding.EncodeToString(s.config.Source.HashPassword(args[0]))})
+	writeJSON(w, object{"ok": base64.StdEncoding.EncodeToString(metadata.HashPassword(args[0]))})
 }
 
 // nothingToDo accepts requests for work that MirrorMQ does automatically, such as returning

@@ -15,7 +15,7 @@ func TestPagesListsOnlyWebListenersEvenWithoutTheMonitoringTag(t *testing.T) {
 	fakes[0].others["b3"] = nil
 	fakes[0].cluster.Brokers = append(fakes[0].cluster.Brokers, apitypes.Broker{Name: "b4", State: string(topology.Removed)})
 	for _, f := range fakes {
-		f.users = append(f.users, topology.User{Name: "mgmt", Tags: []string{"management"}})
+		f.addUser("mgmt", "management")
 	}
 	r := request("GET", "/api/pages")
 	r.SetBasicAuth("mgmt", "secret")

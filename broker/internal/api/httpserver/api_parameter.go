@@ -6,10 +6,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -25,19 +27,14 @@ const (
 )
 
 func (s *Server) parameterRoutes() []route {
-	list := map[string]handler{http.MethodGet: s.parameters}
-	globals := map[string]handler{http.MethodGet: s.globalParameters}
+	list := onGet(s.parameters)
 	return []route{
 		{"parameters", policymaking, list},
 		{"parameters/*", policymaking, list},
 		{"parameters/*/*", policymaking, list},
-		{"parameters/*/*/*", policymaking, map[string]handler{
-			http.MethodGet: s.parameter, http.MethodPut: s.putParameter, http.MethodDelete: s.deleteParameter,
-		}},
-		{"global-parameters", policymaking, globals},
-		{"global-parameters/*", policymaking, map[string]handler{
-			http.MethodGet: s.globalParameter, http.MethodPut: s.putGlobalParameter, http.MethodDelete: s.deleteGlobalParameter,
-		}},
+		{"parameters/*/*/*", policymaking, managed(s.parameter, s.putParameter, s.deleteParameter)},
+		{"global-parameters", policymaking, onGet(s.globalParameters)},
+		{"global-parameters/*", policymaking, managed(s.globalParameter, s.putGlobalParameter, s.deleteGlobalParameter)},
 	}
 }
 
@@ -61,15 +58,15 @@ func parameterView(r *http.Request) func(*topology.Parameter) apitypes.Parameter
 // operator policies. It omits the parameters that describe moves of messages, so that an import of
 // definitions does not repeat a move.
 func (s *Server) allParameters() []topology.Parameter {
-	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
+	list := filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool {
 		return p.Vhost != "" && p.Component != "" && p.Component != topology.MoveComponent
 	})
-	for of, limits := range s.config.Source.Limits() {
+	for of, limits := range read(s.topology, allLimits) {
 		if !of.User {
 			list = append(list, topology.Parameter{Vhost: of.Name, Component: vhostLimits, Name: vhostLimitsName, Value: string(marshal(limits))})
 		}
 	}
-	for _, p := range s.config.Source.Policies() {
+	for _, p := range read(s.topology, (*topology.State).Policies) {
 		if p.Operator {
 			list = append(list, topology.Parameter{Vhost: p.Vhost, Component: operatorPolicies, Name: p.Name, Value: string(marshal(newPolicyRequest(&p)))})
 		}
@@ -92,25 +89,12 @@ func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []strin
 	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, parameterView(r))
 }
 
-func (s *Server) findParameter(at topology.Parameter) *topology.Parameter {
-	list := s.allParameters()
-	i := slices.IndexFunc(list, func(p topology.Parameter) bool {
-		return p.Component == at.Component && p.Vhost == at.Vhost && p.Name == at.Name
-	})
-	if i < 0 {
-		return nil
-	}
-	return &list[i]
-}
-
 func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.checkVhost(w, r, args[1]) {
 		return
 	}
-	if p := s.findParameter(topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); p != nil {
+	if p := withKey(s.allParameters(), topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); checkFound(w, p != nil) {
 		writeObject(w, r, parameterView(r)(p))
-	} else {
-		notFound(w)
 	}
 }
 
@@ -136,16 +120,23 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	}
 	if p.Value = string(value); links.IsComponent(p.Component) {
 		p.Owner = viewerOf(r).owner()
-		if stored := s.findParameter(p); stored != nil && r.URL.Query().Get("keep_secrets") == "true" {
+		if stored := withKey(s.allParameters(), p); stored != nil && r.URL.Query().Get("keep_secrets") == "true" {
 			p.Value = links.KeepSecrets(p, *stored)
 		}
 	}
-	if problem := cmp.Or(linkProblem(p, viewerOf(r)), parameterProblem(&p)); problem != "" {
-		badRequest(w, problem)
+	parsed, problem := parseParameter(p)
+	if !checkValid(w, cmp.Or(linkProblem(p, viewerOf(r)), problem)) {
 		return
 	}
 	s.change(w, r, "parameter put over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
-		return s.keepParameter(r.Context(), p)
+		switch p.Component {
+		case operatorPolicies:
+			return s.keepPolicy(r.Context(), parsed.policy)
+		case vhostLimits:
+			created := withKey(s.allParameters(), p) == nil
+			return created, s.putLimits(r.Context(), parsed.limits)
+		}
+		return s.keepParameter(r.Context(), parsed.plain)
 	})
 }
 
@@ -163,21 +154,51 @@ func linkProblem(p topology.Parameter, v *viewer) string {
 	return ""
 }
 
-// parameterProblem returns why neither a PUT nor an import may store the parameter, or "".
-func parameterProblem(p *topology.Parameter) string {
+// parsedParameter is the object that a parameter stands for. The parameter's component decides which field is set.
+type parsedParameter struct {
+	policy topology.Policy
+	limits definitions.Limits
+	plain  topology.Parameter // with a compact value
+}
+
+// parseParameter parses a parameter, or returns why neither a PUT nor an import may store it.
+func parseParameter(p topology.Parameter) (parsed parsedParameter, problem string) {
 	switch p.Component {
 	case policyComponent:
-		return "policies may not be set using this method" // RabbitMQ uses this text.
+		return parsed, "policies may not be set using this method" // RabbitMQ uses this text.
 	case operatorPolicies:
-		_, problem := parameterPolicy(p)
-		return problem
+		var body policyRequest
+		if err := json.Unmarshal([]byte(p.Value), &body); err != nil {
+			return parsed, err.Error()
+		}
+		parsed.policy, problem = body.policy()
+		parsed.policy.Vhost, parsed.policy.Name, parsed.policy.Operator = p.Vhost, p.Name, true
+		return parsed, problem
 	case vhostLimits:
-		_, problem := parameterLimits(p)
-		return problem
+		values, ok := decodeLimits([]byte(p.Value))
+		if p.Name != vhostLimitsName {
+			return parsed, "the parameter that holds a vhost's limits must be named " + vhostLimitsName
+		} else if !ok {
+			return parsed, invalid("limits not a list " + p.Value)
+		}
+		given, problem := parseLimits(topology.LimitOf{Name: p.Vhost}, values)
+		parsed.limits = noLimits(p.Vhost) // Omitted limits are removed.
+		maps.Copy(parsed.limits.Most, given.Most)
+		return parsed, problem
 	case topology.UpstreamComponent:
-		return upstreamProblem(p)
+		problem = upstreamProblem(&p)
 	}
-	return ""
+	var compact bytes.Buffer
+	if json.Compact(&compact, []byte(p.Value)) != nil {
+		problem = cmp.Or(problem, "its value is missing")
+	}
+	p.Value = compact.String()
+	return parsedParameter{plain: p}, problem
+}
+
+// noLimits returns the change that removes all limits of a vhost.
+func noLimits(vhost string) definitions.Limits {
+	return definitions.Limits{Of: topology.LimitOf{Name: vhost}, Most: map[string]*int64{topology.MaxConnections: nil, topology.MaxQueues: nil}}
 }
 
 // upstreamProblem returns why the uri of a federation upstream is invalid, or "". No release has
@@ -201,52 +222,25 @@ func upstreamProblem(p *topology.Parameter) string {
 	return ""
 }
 
-// parameterPolicy parses the parameter as an operator policy.
-func parameterPolicy(p *topology.Parameter) (wanted topology.Policy, problem string) {
-	var body policyRequest
-	if err := json.Unmarshal([]byte(p.Value), &body); err != nil {
-		return wanted, err.Error()
-	}
-	wanted, problem = body.policy()
-	wanted.Vhost, wanted.Name, wanted.Operator = p.Vhost, p.Name, true
-	return wanted, problem
-}
-
-// parameterLimits parses the parameter as a vhost's limits.
-func parameterLimits(p *topology.Parameter) (change map[string]*int64, problem string) {
-	if p.Name != vhostLimitsName {
-		return nil, "the parameter that holds a vhost's limits must be named " + vhostLimitsName
-	}
-	values, ok := decodeLimits([]byte(p.Value))
-	if !ok {
-		return nil, invalid("limits not a list " + p.Value)
-	}
-	change, problem = parseLimits(topology.LimitOf{Name: p.Vhost}, values)
-	for _, name := range limitNames[false] { // Omitted limits are removed.
-		if _, named := change[name]; !named && problem == "" {
-			change[name] = nil
-		}
-	}
-	return change, problem
-}
-
-// keepParameter stores p as a policy, as limits or as a plain parameter. REQUIRES: p is valid.
+// keepParameter creates or updates a plain parameter, with its owner.
 func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
-	switch p.Component {
-	case operatorPolicies:
-		policy, _ := parameterPolicy(&p)
-		return s.config.Source.PutPolicy(ctx, policy)
-	case vhostLimits:
-		created = s.findParameter(p) == nil
-		change, _ := parameterLimits(&p)
-		return created, s.config.Source.PutLimits(ctx, topology.LimitOf{Name: p.Vhost}, change)
+	if problem := topology.CheckParameter(p); problem != "" {
+		return false, fmt.Errorf("%w: parameter %q: %s", apitypes.ErrInvalid, p.Name, problem)
 	}
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, []byte(p.Value)); err != nil {
-		return false, fmt.Errorf("%w: value: %w", apitypes.ErrInvalid, err)
+	creates := withKey(read(s.topology, (*topology.State).Parameters), p) == nil
+	var level uint64 // The format level matters only if the parameter has an owner.
+	if p.Owner != "" {
+		level = s.topology.AwaitLinkLevel(ctx)
 	}
-	p.Value = compact.String()
-	return s.config.Source.PutParameter(ctx, p)
+	created, err = s.submit(ctx, edit{ops: topology.AppendPutOwnedParameter(nil, p, level), creates: creates})
+	switch which := []any{"component", p.Component, "name", p.Name, "vhost", p.Vhost}; {
+	case err != nil:
+	case p.Owner != "" && level < topology.LinkLevel:
+		s.config.Logger.Warn("a link was stored, but stays stopped until an administrator restarts it", append(which, "reason", links.ErrOldBrokers)...)
+	case p.Owner == "" && p.Component != "":
+		s.config.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", which...)
+	}
+	return created, err
 }
 
 func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []string) {
@@ -256,16 +250,14 @@ func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []
 	}
 	s.change(w, r, "parameter deleted over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
 		switch {
-		case s.findParameter(p) == nil:
+		case withKey(s.allParameters(), p) == nil:
 			return false, apitypes.ErrNotFound
 		case p.Component == operatorPolicies:
-			return false, s.config.Source.DeletePolicy(r.Context(), p.Vhost, p.Name, true)
+			return s.submit(r.Context(), edit{ops: topology.AppendDeletePolicy(nil, p.Vhost, p.Name, true)})
 		case p.Component == vhostLimits:
-			p.Value = "{}"
-			_, err := s.keepParameter(r.Context(), p)
-			return false, err
+			return false, s.putLimits(r.Context(), noLimits(p.Vhost))
 		}
-		return false, s.config.Source.DeleteParameter(r.Context(), p)
+		return s.submit(r.Context(), edit{ops: topology.AppendPutParameter(nil, p)}) // An empty value deletes.
 	})
 }
 
@@ -278,7 +270,7 @@ const clusterNameParameter, clusterIDParameter = "cluster_name", "internal_clust
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
 func (s *Server) keptGlobalParameters() []topology.Parameter {
-	return filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool { return p.Vhost == "" })
+	return filter(read(s.topology, (*topology.State).Parameters), func(p *topology.Parameter) bool { return p.Vhost == "" })
 }
 
 func (s *Server) listGlobalParameters() []topology.Parameter {
@@ -287,7 +279,7 @@ func (s *Server) listGlobalParameters() []topology.Parameter {
 		{Name: clusterNameParameter, Value: string(marshal(cluster.ClusterName))},
 		{Name: clusterIDParameter, Value: string(marshal(cluster.PermanentID()))},
 	} {
-		if !slices.ContainsFunc(list, func(kept topology.Parameter) bool { return kept.Name == p.Name }) {
+		if withKey(list, p) == nil {
 			list = append(list, p)
 		}
 	}
@@ -300,12 +292,9 @@ func (s *Server) globalParameters(w http.ResponseWriter, r *http.Request, _ []st
 }
 
 func (s *Server) globalParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	list := filter(s.listGlobalParameters(), func(p *topology.Parameter) bool { return p.Name == args[0] })
-	if len(list) == 0 {
-		notFound(w)
-		return
+	if p := withKey(s.listGlobalParameters(), topology.Parameter{Name: args[0]}); checkFound(w, p != nil) {
+		writeObject(w, r, newGlobalParameterView(p))
 	}
-	writeObject(w, r, newGlobalParameterView(&list[0]))
 }
 
 func (s *Server) putGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
@@ -313,13 +302,14 @@ func (s *Server) putGlobalParameter(w http.ResponseWriter, r *http.Request, args
 	if !ok {
 		return
 	}
-	s.change(w, r, "global parameter put over http", args[0], func(r *http.Request) (bool, error) {
-		return s.keepParameter(r.Context(), topology.Parameter{Name: args[0], Value: string(value)})
-	})
+	if parsed, problem := parseParameter(topology.Parameter{Name: args[0], Value: string(value)}); checkValid(w, problem) {
+		s.change(w, r, "global parameter put over http", args[0], func(r *http.Request) (bool, error) {
+			return s.keepParameter(r.Context(), parsed.plain)
+		})
+	}
 }
 
 func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	s.change(w, r, "global parameter deleted over http", args[0], func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeleteParameter(r.Context(), topology.Parameter{Name: args[0]})
-	})
+	ops := topology.AppendPutParameter(nil, topology.Parameter{Name: args[0]}) // An empty value deletes.
+	s.apply(w, r, "global parameter deleted over http", args[0], edit{ops: ops})
 }

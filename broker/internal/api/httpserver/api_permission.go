@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,42 +12,55 @@ import (
 
 func newPermissionView(p *topology.Permission) apitypes.Permission { return apitypes.Permission(*p) }
 
-func (s *Server) writePermissions(w http.ResponseWriter, r *http.Request, wanted func(*topology.Permission) bool) {
-	list := filter(s.config.Source.Permissions(), wanted)
-	slices.SortFunc(list, func(a, b topology.Permission) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User))
-	})
+// grantee selects permissions by vhost and user. An empty field selects all.
+type grantee struct{ vhost, user string }
+
+func (g grantee) has(vhost, user string) bool {
+	return (g.vhost == "" || g.vhost == vhost) && (g.user == "" || g.user == user)
+}
+
+// exists reports whether the vhost and the user exist, as far as g names them.
+func (s *Server) exists(g grantee) bool {
+	return (g.vhost == "" || s.hasVhost(g.vhost)) && (g.user == "" || s.findUser(g.user) != nil)
+}
+
+func (s *Server) permissionRoutes() []route {
+	all := func([]string) grantee { return grantee{} }
+	ofVhost := func(args []string) grantee { return grantee{vhost: args[0]} }
+	ofUser := func(args []string) grantee { return grantee{user: args[0]} }
+	ofBoth := func(args []string) grantee { return grantee{args[0], args[1]} }
+	list := func(of func([]string) grantee, h func(http.ResponseWriter, *http.Request, grantee)) handler {
+		return func(w http.ResponseWriter, r *http.Request, args []string) {
+			if checkFound(w, s.exists(of(args))) {
+				h(w, r, of(args))
+			}
+		}
+	}
+	topics := managed(list(ofBoth, s.topicPermissions), s.putTopicPermission, s.deleteTopicPermission)
+	return []route{
+		{"permissions", administrating, onGet(list(all, s.permissions))},
+		{"permissions/*/*", administrating, managed(s.permission, s.putPermission, s.deletePermission)},
+		{"vhosts/*/permissions", administrating, onGet(list(ofVhost, s.permissions))},
+		{"users/*/permissions", administrating, onGet(list(ofUser, s.permissions))},
+		{"topic-permissions", administrating, onGet(list(all, s.topicPermissions))},
+		{"topic-permissions/*/*", administrating, topics},
+		{"topic-permissions/*/*/*", administrating, topics}, // GET ignores the exchange, as in RabbitMQ.
+		{"vhosts/*/topic-permissions", administrating, onGet(list(ofVhost, s.topicPermissions))},
+		{"users/*/topic-permissions", administrating, onGet(list(ofUser, s.topicPermissions))},
+	}
+}
+
+func (s *Server) permissions(w http.ResponseWriter, r *http.Request, of grantee) {
+	list := filter(read(s.topology, (*topology.State).Permissions), func(p *topology.Permission) bool { return of.has(p.Vhost, p.User) })
+	slices.SortStableFunc(list, func(a, b topology.Permission) int { return cmp.Compare(a.Vhost, b.Vhost) })
 	writeList(w, r, list, func(p *topology.Permission) string { return p.User }, newPermissionView)
 }
 
-func (s *Server) permissions(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writePermissions(w, r, func(*topology.Permission) bool { return true })
-}
-
-func (s *Server) userPermissions(w http.ResponseWriter, r *http.Request, args []string) {
-	if _, ok := s.config.Source.User(args[0]); !ok {
-		notFound(w)
-		return
-	}
-	s.writePermissions(w, r, func(p *topology.Permission) bool { return p.User == args[0] })
-}
-
-func (s *Server) vhostPermissions(w http.ResponseWriter, r *http.Request, args []string) {
-	if _, ok := s.findVhost(args[0]); !ok {
-		notFound(w)
-		return
-	}
-	s.writePermissions(w, r, func(p *topology.Permission) bool { return p.Vhost == args[0] })
-}
-
 func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []string) {
-	list := s.config.Source.Permissions()
-	i := slices.IndexFunc(list, func(p topology.Permission) bool { return p.Vhost == args[0] && p.User == args[1] })
-	if i < 0 {
-		notFound(w)
-		return
+	p := withKey(read(s.topology, (*topology.State).Permissions), topology.Permission{Vhost: args[0], User: args[1]})
+	if checkFound(w, p != nil) {
+		writeObject(w, r, newPermissionView(p))
 	}
-	writeObject(w, r, newPermissionView(&list[i]))
 }
 
 // permissionRequest is a permission in the body of a PUT or in a definitions file.
@@ -69,24 +81,30 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 		return
 	}
 	p, missing := body.permission(args[1], args[0])
-	if missing != "" {
-		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ uses this text.
+	if !checkValid(w, cmp.Or(keyMissing(missing), topology.CheckPermission(&p))) {
 		return
 	}
-	s.change(w, r, "permission put over http", p.User, func(r *http.Request) (bool, error) {
-		created, err := s.config.Source.PutPermission(r.Context(), p)
-		if errors.Is(err, apitypes.ErrNotFound) {
-			err = errNoUserOrVhost
+	e := edit{ops: topology.AppendPutPermission(nil, p), creates: !mayEnter(s.topology, p.User, p.Vhost), missing: errNoUserOrVhost}
+	e.derive = func(state *topology.State) topology.Code {
+		if _, there := state.Vhost(p.Vhost); !there || state.User(p.User) == nil {
+			return topology.Missing
 		}
-		return created, err
-	})
+		return topology.OK
+	}
+	s.apply(w, r, "permission put over http", p.User, e)
+}
+
+// keyMissing returns RabbitMQ's text for a field that a request lacks, or "" if the name is "".
+func keyMissing(name string) string {
+	if name == "" {
+		return ""
+	}
+	return "[{key_missing," + name + "}]"
 }
 
 // errNoUserOrVhost is RabbitMQ's error for a path that names a missing user or vhost.
 var errNoUserOrVhost = fmt.Errorf("%w: vhost_or_user_not_found", apitypes.ErrInvalid)
 
 func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
-	s.change(w, r, "permission deleted over http", args[1], func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeletePermission(r.Context(), args[1], args[0])
-	})
+	s.apply(w, r, "permission deleted over http", args[1], edit{ops: topology.AppendDeletePermission(nil, args[1], args[0])})
 }

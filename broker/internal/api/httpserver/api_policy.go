@@ -1,9 +1,9 @@
 package httpserver
 
 import (
-	"cmp"
+	"context"
+	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -28,14 +28,12 @@ func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 			h(w, r, at)
 		}
 	}
-	list := map[string]handler{http.MethodGet: with(s.policies)}
+	list := onGet(with(s.policies))
 	return []route{
 		{path, managing, list},
 		{path + "/*", managing, list},
-		{path + "/*/*", need, map[string]handler{
-			http.MethodGet: with(s.policy), http.MethodPut: with(s.putPolicy), http.MethodDelete: with(s.deletePolicy),
-		}},
-		{path + "/*/*/losses", need, map[string]handler{http.MethodPost: s.limiters.reads.limitAPI(with(s.policyLosses))}},
+		{path + "/*/*", need, managed(with(s.policy), with(s.putPolicy), with(s.deletePolicy))},
+		{path + "/*/*/losses", need, onPost(s.limiters.reads.limitAPI(with(s.policyLosses)))},
 	}
 }
 
@@ -65,20 +63,14 @@ func newPolicyView(p *topology.Policy) apitypes.Policy {
 
 func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
 	mayAccess := viewerOf(r).cachedMayAccess()
-	list := filter(s.config.Source.Policies(), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
-	slices.SortFunc(list, func(a, b topology.Policy) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
-	})
+	list := filter(read(s.topology, (*topology.State).Policies), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
 	writeList(w, r, list, func(p *topology.Policy) string { return p.Name }, newPolicyView)
 }
 
 func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
-	list := filter(s.config.Source.Policies(), at.has)
-	if len(list) == 0 {
-		notFound(w)
-		return
+	if list := filter(read(s.topology, (*topology.State).Policies), at.has); checkFound(w, len(list) > 0) {
+		writeObject(w, r, newPolicyView(&list[0]))
 	}
-	writeObject(w, r, newPolicyView(&list[0]))
 }
 
 // policyRequest is a policy in the body of a PUT or in a definitions file.
@@ -135,17 +127,43 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p topolo
 		return p, false
 	}
 	p, problem := body.policy()
-	if problem != "" {
-		badRequest(w, problem)
-	}
 	p.Vhost, p.Name, p.Operator = at.vhost, at.name, at.operator
-	return p, problem == ""
+	return p, checkValid(w, problem)
+}
+
+// preparePolicy validates a policy, and gives it the rules of the cluster's format level.
+func (s *Server) preparePolicy(p *topology.Policy) error {
+	if problem := topology.CheckPolicy(p); problem != "" {
+		return fmt.Errorf("%w: %s", apitypes.ErrInvalid, invalid(problem))
+	}
+	level := s.topology.FormatLevel()
+	p.Revise(level)
+	if err := topology.CheckPolicyLevel(level, *p); err != nil {
+		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
+	}
+	return nil
+}
+
+// keepPolicy creates or replaces a policy.
+func (s *Server) keepPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
+	if err := s.preparePolicy(&p); err != nil {
+		return false, err
+	}
+	ops, err := topology.AppendPutPolicy(nil, &p)
+	if err != nil {
+		return false, fmt.Errorf("%w: %w", apitypes.ErrInvalid, err)
+	}
+	created, err = s.submit(ctx, edit{ops: ops, creates: withKey(read(s.topology, (*topology.State).Policies), p) == nil})
+	if without := p.WithoutEffect(); err == nil && without != "" {
+		s.config.Logger.Warn("a policy has settings that have no effect in MirrorMQ", "policy", p.Name, "vhost", p.Vhost, "settings", without)
+	}
+	return created, err
 }
 
 func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	if p, ok := at.requested(w, r); ok {
 		s.change(w, r, at.what()+" put over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
-			return s.config.Source.PutPolicy(r.Context(), p)
+			return s.keepPolicy(r.Context(), p)
 		})
 	}
 }
@@ -155,15 +173,17 @@ func (s *Server) policyLosses(w http.ResponseWriter, r *http.Request, at policyP
 	if !ok {
 		return
 	}
-	if losses, err := s.config.Source.PolicyLosses(p); err != nil {
-		s.answerFailure(r.Context(), w, err)
-	} else {
-		writeJSON(w, notNil(losses))
+	if len(p.Definition) > 0 { // A policy without a definition stands for its deletion.
+		if err := s.preparePolicy(&p); err != nil {
+			writeFailure(w, err)
+			return
+		}
 	}
+	losses, err := s.config.Source.PolicyLosses(p)
+	writeResult(w, err, notNil(losses))
 }
 
 func (s *Server) deletePolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
-	s.change(w, r, at.what()+" deleted over http", at.vhost+" "+at.name, func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeletePolicy(r.Context(), at.vhost, at.name, at.operator)
-	})
+	ops := topology.AppendDeletePolicy(nil, at.vhost, at.name, at.operator)
+	s.apply(w, r, at.what()+" deleted over http", at.vhost+" "+at.name, edit{ops: ops})
 }

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"cmp"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -28,19 +28,24 @@ const saltedMD5 = 20
 // hashings maps the suffix of an algorithm's name to the value of User.Hashing.
 var hashings = map[string]topology.Hashing{"sha256": topology.SHA256, "sha512": topology.SHA512, "md5": topology.MD5}
 
-// userViewer returns a function that builds a user's view. The limits are read only once, for all
-// calls of that function.
-func (s *Server) userViewer() func(*topology.User) apitypes.User {
-	limits := s.config.Source.Limits()
-	return func(u *topology.User) apitypes.User {
-		v := apitypes.User{
-			Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
-			Tags: notNil(u.Tags), Limits: apitypes.Limits{}, // An empty map prints as {}, not null.
-		}
-		maps.Copy(v.Limits, limits[topology.LimitOf{User: true, Name: u.Name}])
-		return v
+func newUserView(state *topology.State, u *topology.User) apitypes.User {
+	v := apitypes.User{
+		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
+		Tags: notNil(u.Tags), Limits: apitypes.Limits{}, // An empty map prints as {}, not null.
 	}
+	maps.Copy(v.Limits, state.LimitsOf(topology.LimitOf{User: true, Name: u.Name}))
+	return v
 }
+
+// userViews lists all users, sorted by name.
+func userViews(state *topology.State) (list []apitypes.User) {
+	for _, u := range state.Users() {
+		list = append(list, newUserView(state, u))
+	}
+	return list
+}
+
+func userName(u *apitypes.User) string { return u.Name }
 
 func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
@@ -51,16 +56,12 @@ func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 }
 
 func (s *Server) users(w http.ResponseWriter, r *http.Request, _ []string) {
-	list := s.config.Source.Users()
-	slices.SortFunc(list, func(a, b topology.User) int { return cmp.Compare(a.Name, b.Name) })
-	writeList(w, r, list, func(u *topology.User) string { return u.Name }, s.userViewer())
+	writeList(w, r, read(s.topology, userViews), userName, itself)
 }
 
 func (s *Server) user(w http.ResponseWriter, r *http.Request, args []string) {
-	if u, ok := s.config.Source.User(args[0]); ok {
-		writeObject(w, r, s.userViewer()(&u))
-	} else {
-		notFound(w)
+	if u := s.findUser(args[0]); checkFound(w, u != nil) {
+		writeObject(w, r, read(s.topology, func(state *topology.State) apitypes.User { return newUserView(state, u) }))
 	}
 }
 
@@ -74,14 +75,11 @@ type userRequest struct {
 	Limits json.RawMessage `json:"limits,omitempty"`
 }
 
-// parseUserLimits validates limits and converts them for PutLimits. It returns nil if none are given.
-func parseUserLimits(user string, text json.RawMessage) (change map[string]*int64, problem string) {
-	if len(text) == 0 || string(text) == "null" {
-		return nil, ""
-	}
-	values, ok := decodeLimits(text)
-	if !ok {
-		return nil, "limits: want an object"
+// limits validates the limits in the request. The result is empty if none are given.
+func (u *userRequest) limits(user string) (change definitions.Limits, problem string) {
+	values, ok := decodeLimits(u.Limits)
+	if !ok && len(u.Limits) > 0 && string(u.Limits) != "null" {
+		return change, "limits: want an object"
 	}
 	return parseLimits(topology.LimitOf{User: true, Name: user}, values)
 }
@@ -89,9 +87,6 @@ func parseUserLimits(user string, text json.RawMessage) (change map[string]*int6
 // user returns the user that the request describes, or the reason why the request is invalid.
 func (u *userRequest) user(name string) (user definitions.User, problem string) {
 	user.Name, user.Password, user.Tags = name, u.Password, u.Tags.tags
-	if _, problem := parseUserLimits(name, u.Limits); problem != "" {
-		return user, problem
-	}
 	switch {
 	case !u.Tags.given:
 		return user, "tags_not_present"
@@ -123,38 +118,49 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 		return
 	}
 	u, problem := body.user(args[0])
-	if problem != "" {
-		badRequest(w, problem)
+	limits, limitsProblem := body.limits(u.Name)
+	if !checkValid(w, cmp.Or(limitsProblem, problem, topology.CheckUserName(u.Name))) {
 		return
 	}
-	s.change(w, r, "user put over http", u.Name, func(r *http.Request) (bool, error) { return s.putWithLimits(r.Context(), u, body.Limits) })
+	if u.Password != nil && *u.Password != "" { // Nobody can log in with an empty password, so treat it as no password.
+		u.PasswordHash = metadata.HashPassword(*u.Password)
+	}
+	e := edit{ops: topology.AppendPutUser(nil, u.User), creates: s.findUser(u.Name) == nil}
+	e.derive = func(state *topology.State) topology.Code {
+		if now := state.User(u.Name); now != nil && now.Manages() && !u.Manages() { // The last administrator can't be demoted.
+			return topology.Refused
+		}
+		return topology.OK
+	}
+	s.change(w, r, "user put over http", u.Name, func(r *http.Request) (bool, error) {
+		created, err := s.submit(r.Context(), e)
+		if err == nil && len(limits.Most) > 0 {
+			err = s.putLimits(r.Context(), limits)
+		}
+		return created, err
+	})
 }
 
-// putWithLimits stores a user and the user's limits. REQUIRES: the limits are valid.
-func (s *Server) putWithLimits(ctx context.Context, u definitions.User, limits json.RawMessage) (created bool, err error) {
-	if u.Password != nil && *u.Password != "" { // Nobody can log in with an empty password, so treat it as no password.
-		u.PasswordHash = s.config.Source.HashPassword(*u.Password)
-	}
-	created, err = s.config.Source.PutUser(ctx, u.User)
-	if change, _ := parseUserLimits(u.Name, limits); err == nil && len(change) > 0 {
-		err = s.config.Source.PutLimits(ctx, topology.LimitOf{User: true, Name: u.Name}, change)
-	}
-	return created, err
+// userDeletion returns the edit that deletes a user.
+func userDeletion(name string) edit {
+	return edit{ops: topology.AppendDeleteUser(nil, name), derive: func(state *topology.State) topology.Code {
+		if state.User(name) != nil {
+			return topology.Refused
+		}
+		return topology.OK
+	}}
 }
 
 func (s *Server) deleteUser(w http.ResponseWriter, r *http.Request, args []string) {
-	s.change(w, r, "user deleted over http", args[0], func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeleteUser(r.Context(), args[0])
-	})
+	s.apply(w, r, "user deleted over http", args[0], userDeletion(args[0]))
 }
 
 func (s *Server) usersWithoutPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
-	permissions := s.config.Source.Permissions()
-	list := filter(s.config.Source.Users(), func(u *topology.User) bool {
+	permissions := read(s.topology, (*topology.State).Permissions)
+	list := filter(read(s.topology, userViews), func(u *apitypes.User) bool {
 		return !slices.ContainsFunc(permissions, func(p topology.Permission) bool { return p.User == u.Name })
 	})
-	slices.SortFunc(list, func(a, b topology.User) int { return cmp.Compare(a.Name, b.Name) })
-	writeList(w, r, list, func(u *topology.User) string { return u.Name }, s.userViewer())
+	writeList(w, r, list, userName, itself)
 }
 
 // deleteUsers deletes the listed users, ignoring unknown names.
@@ -165,7 +171,7 @@ func (s *Server) deleteUsers(w http.ResponseWriter, r *http.Request, _ []string)
 	}
 	s.change(w, r, "users deleted over http", strings.Join(body.Users, ", "), func(r *http.Request) (bool, error) {
 		for _, name := range body.Users {
-			if err := s.config.Source.DeleteUser(r.Context(), name); err != nil && !errors.Is(err, apitypes.ErrNotFound) {
+			if _, err := s.submit(r.Context(), userDeletion(name)); err != nil && !errors.Is(err, apitypes.ErrNotFound) {
 				return false, err
 			}
 		}

@@ -1,11 +1,8 @@
 package httpserver
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -13,26 +10,14 @@ import (
 
 func (s *Server) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
-	list := filter(s.config.Source.Vhosts(), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.mayAccess(v.Name) })
-	slices.SortFunc(list, func(a, b topology.Vhost) int { return cmp.Compare(a.Name, b.Name) })
+	list := filter(read(s.topology, (*topology.State).Vhosts), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.mayAccess(v.Name) })
 	writeList(w, r, list, func(v *topology.Vhost) string { return v.Name }, s.vhostViewer())
 }
 
 func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
-	if v, ok := s.findVhost(args[0]); ok {
+	if v, there := s.findVhost(args[0]); checkFound(w, there) {
 		writeObject(w, r, s.vhostViewer()(&v))
-	} else {
-		notFound(w)
 	}
-}
-
-func (s *Server) findVhost(name string) (topology.Vhost, bool) {
-	list := s.config.Source.Vhosts()
-	i := slices.IndexFunc(list, func(v topology.Vhost) bool { return v.Name == name })
-	if i < 0 {
-		return topology.Vhost{}, false
-	}
-	return list[i], true
 }
 
 // vhostViewer returns a function that builds a vhost's view. vhostViewer sums the counts of the
@@ -92,8 +77,7 @@ func notNil[T any](list []T) []T {
 // checkVhost reports whether the vhost exists and the requesting user may access it. If not, it
 // responds with 404 or 401.
 func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
-	if _, ok := s.findVhost(name); !ok {
-		notFound(w)
+	if !checkFound(w, s.hasVhost(name)) {
 		return false
 	}
 	if !viewerOf(r).mayAccess(name) {
@@ -133,32 +117,23 @@ func (v *vhostRequest) problem() string {
 	return ""
 }
 
-// wantedVhost builds the requested vhost.
-func (s *Server) wantedVhost(name string, r *vhostRequest) topology.Vhost {
-	v := topology.Vhost{Name: name, Description: r.Description, Tags: r.Tags.tags}
-	if r.QueueType != nil {
-		v.DefaultQueueType = *r.QueueType
-	} else if existing, ok := s.findVhost(name); ok { // Keep the vhost's default queue type, as RabbitMQ does.
-		v.DefaultQueueType = existing.DefaultQueueType
-	}
-	return v
-}
-
-// putVhost creates a vhost or updates its metadata. The body is optional.
+// putVhost creates a vhost or updates its metadata. The body is optional. The creator gets full
+// permissions in a new vhost.
 func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string) {
 	var body vhostRequest
-	if !decode(w, r, &body) {
+	if !decode(w, r, &body) || !checkValid(w, body.problem()) {
 		return
 	}
-	if problem := body.problem(); problem != "" {
-		badRequest(w, problem)
-		return
+	v, exists := s.findVhost(args[0])
+	v.Name, v.Description, v.Tags = args[0], body.Description, body.Tags.tags
+	if body.QueueType != nil { // Otherwise the vhost keeps its default queue type, as in RabbitMQ.
+		v.DefaultQueueType = *body.QueueType
 	}
-	v := s.wantedVhost(args[0], &body)
-	creator := viewerOf(r).name
-	s.change(w, r, "vhost put over http", v.Name, func(r *http.Request) (bool, error) {
-		return s.config.Source.PutVhost(r.Context(), v, creator)
-	})
+	ops := topology.AppendPutVhost(nil, v)
+	if creator := viewerOf(r).name; !exists && creator != "" {
+		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
+	}
+	s.apply(w, r, "vhost put over http", v.Name, edit{ops: ops, creates: !exists})
 }
 
 // protection is the name of the parameter that protects a vhost from deletion. The parameter's
@@ -167,7 +142,7 @@ const protection = "protected_from_deletion"
 
 func (s *Server) protectedVhosts() map[string]bool {
 	protected := make(map[string]bool)
-	for _, p := range s.config.Source.Parameters() {
+	for _, p := range read(s.topology, (*topology.State).Parameters) {
 		if p.Component == "" && p.Vhost != "" && p.Name == protection {
 			protected[p.Vhost] = true
 		}
@@ -175,30 +150,21 @@ func (s *Server) protectedVhosts() map[string]bool {
 	return protected
 }
 
-// protectVhost protects a vhost from deletion.
-func (s *Server) protectVhost(w http.ResponseWriter, r *http.Request, args []string) {
-	s.setProtection(w, r, args[0], "vhost protected over http", func(ctx context.Context, p topology.Parameter) error {
-		_, err := s.config.Source.PutParameter(ctx, p)
-		return err
-	})
-}
-
-func (s *Server) unprotectVhost(w http.ResponseWriter, r *http.Request, args []string) {
-	s.setProtection(w, r, args[0], "vhost protection removed over http", s.config.Source.DeleteParameter)
-}
-
-func (s *Server) setProtection(w http.ResponseWriter, r *http.Request, vhost, did string, set func(context.Context, topology.Parameter) error) {
-	if _, there := s.findVhost(vhost); !there {
-		notFound(w)
-		return
-	}
-	s.change(w, r, did, vhost, func(r *http.Request) (bool, error) {
-		err := set(r.Context(), topology.Parameter{Vhost: vhost, Name: protection, Value: "true"})
-		if errors.Is(err, apitypes.ErrNotFound) { // The vhost was not protected.
-			err = nil
+// setProtection returns a handler that stores the parameter protection, or deletes it if the value is "".
+func (s *Server) setProtection(did, value string) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		if !checkFound(w, s.hasVhost(args[0])) {
+			return
 		}
-		return false, err
-	})
+		ops := topology.AppendPutParameter(nil, topology.Parameter{Vhost: args[0], Name: protection, Value: value})
+		s.change(w, r, did, args[0], func(r *http.Request) (bool, error) {
+			_, err := s.submit(r.Context(), edit{ops: ops, creates: value != "" && !s.protectedVhosts()[args[0]]})
+			if errors.Is(err, apitypes.ErrNotFound) { // The vhost was not protected.
+				err = nil
+			}
+			return false, err
+		})
+	}
 }
 
 func (s *Server) deleteVhost(w http.ResponseWriter, r *http.Request, args []string) {
@@ -206,7 +172,5 @@ func (s *Server) deleteVhost(w http.ResponseWriter, r *http.Request, args []stri
 		writeError(w, http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '"+args[0]+"' because it is protected from deletion")
 		return
 	}
-	s.change(w, r, "vhost deleted over http", args[0], func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeleteVhost(r.Context(), args[0])
-	})
+	s.apply(w, r, "vhost deleted over http", args[0], edit{ops: topology.AppendDeleteVhost(nil, args[0])})
 }

@@ -99,7 +99,7 @@ func TestRestoreCanBeRefusedDuringUpload(t *testing.T) {
 
 func TestOnlyAdministratorsMakeAndRestoreBackups(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, topology.User{Name: "watcher", Tags: []string{"monitoring"}})
+	f.addUser("watcher", "monitoring")
 	s := newServer(f)
 	for _, r := range []*http.Request{request("GET", "/api/backup"), request("POST", "/api/restore")} {
 		r.SetBasicAuth("watcher", "secret")

@@ -9,7 +9,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // sampledCluster is three brokers that know each other, and sample at injected times. The user "admin"
@@ -35,7 +34,7 @@ func (c *sampledCluster) start(name string) {
 	f := newFake()
 	f.node.Name, f.others, f.vhostCounters = name, map[string]*Server{}, map[string]figures.Counters{}
 	f.queueList = []apitypes.Queue{{Vhost: "/", Name: "q", Ready: 5, Unacked: 2, Consumers: 1}, {Vhost: "other", Name: "q", Ready: 30, Consumers: 1}}
-	f.permissions = append(f.permissions, topology.Permission{User: "admin", Vhost: "other"})
+	f.addUser("admin", "management", "other")
 	c.stop(name)
 	s := newServer(f)
 	for other, server := range c.servers {

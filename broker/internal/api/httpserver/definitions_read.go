@@ -224,6 +224,8 @@ func (r *definitionsReader) addVhost(v *vhostDefinition, at definitions.Position
 func (r *definitionsReader) addUser(u *userDefinition, at definitions.Position) string {
 	u.Tags.given = true
 	user, problem := u.user(at.Name)
+	limits, limitsProblem := u.limits(at.Name)
+	problem = cmp.Or(limitsProblem, problem)
 	if r.skips != skipNothing && problem == unknownHashing {
 		r.LeftOut = append(r.LeftOut, at.LeftOut("", fmt.Sprintf("MirrorMQ can't check passwords that are hashed with %q: add the user with a new password", u.Algorithm)))
 		return ""
@@ -232,8 +234,8 @@ func (r *definitionsReader) addUser(u *userDefinition, at definitions.Position) 
 		return problem
 	}
 	define(&r.Users, at, user)
-	if most, _ := parseUserLimits(at.Name, u.Limits); len(most) > 0 {
-		define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{User: true, Name: at.Name}, Most: most})
+	if len(limits.Most) > 0 {
+		define(&r.Limits, at, limits)
 	}
 	return ""
 }
@@ -241,25 +243,17 @@ func (r *definitionsReader) addUser(u *userDefinition, at definitions.Position) 
 // addParameter adds a parameter to the definitions. If the parameter encodes an operator policy or
 // a vhost's limits, addParameter adds the policy or the limits instead.
 func (r *definitionsReader) addParameter(p topology.Parameter, at definitions.Position) string {
-	if problem := parameterProblem(&p); problem != "" {
-		return problem
-	}
-	switch p.Component {
-	case operatorPolicies:
-		policy, _ := parameterPolicy(&p)
-		define(&r.Policies, at, policy)
-	case vhostLimits:
-		most, _ := parameterLimits(&p)
-		define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{Name: p.Vhost}, Most: most})
+	parsed, problem := parseParameter(p)
+	switch {
+	case problem != "":
+	case p.Component == operatorPolicies:
+		define(&r.Policies, at, parsed.policy)
+	case p.Component == vhostLimits:
+		define(&r.Limits, at, parsed.limits)
 	default:
-		var compact bytes.Buffer
-		if json.Compact(&compact, []byte(p.Value)) != nil {
-			return "its value is missing"
-		}
-		p.Value = compact.String()
-		define(&r.Parameters, at, p)
+		define(&r.Parameters, at, parsed.plain)
 	}
-	return ""
+	return problem
 }
 
 func (r *definitionsReader) readObjects() {

@@ -2,11 +2,14 @@
 // API. The API has the same paths and JSON field names as RabbitMQ's management plugin, so tools
 // written for RabbitMQ work here unchanged.
 //
-// All data comes from a [Source], which the broker implements. The package stores only two things:
-// the samples from which it computes rates, and the reports of other brokers. The Source returns
-// queues, clients and brokers as the structs of package apitypes. It returns users, vhosts and
-// policies in the form in which the topology stores them. A "view" is any of these objects,
-// extended with the derived fields that a response needs.
+// The package owns paths, logins, the rights that user tags give, JSON and status codes. It knows none
+// of the broker's running components: package operations queries those, behind the interface [Source],
+// and returns queues, clients and brokers as the structs of package apitypes. The handlers for users,
+// permissions, vhosts, policies, parameters and limits need only the [Topology], so they read and change
+// it themselves.
+//
+// The package stores only the samples from which it computes rates, and the reports of other brokers.
+// A "view" is an object with the derived fields that a response needs.
 //
 // The main files are:
 //
@@ -15,6 +18,7 @@
 //	auth.go     HTTP basic authentication for all paths except health checks and metrics
 //	session.go  signed cookies, which browsers send instead of a password
 //	remote.go   finds the client's address, even behind a proxy
+//	topology.go reads and changes the topology
 //	api_*.go    one file for each family of resources
 //	api_move_messages.go  the web page's "move messages" action, and retrying dead letters
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks

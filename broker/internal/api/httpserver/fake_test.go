@@ -22,7 +22,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
+// fakeSource is a Source with a real topology, and plain slices for all else.
+// Most tests set its fields before sending requests.
 // Tests that change the fields while the server runs must hold the mutex.
 type fakeSource struct {
 	sync.Mutex
@@ -36,8 +37,7 @@ type fakeSource struct {
 	changed        []string // the requested changes, with their arguments
 	changeError    error
 	transferError  error
-	fakeAccess
-	fakeRules
+	localTopology
 	fakeLinks
 	fakeBackups
 	fakeOthers
@@ -185,19 +185,13 @@ func (guestOnly) Admit(user string, remote net.Addr) error {
 	return nil
 }
 
-func (guestOnly) SessionKey(context.Context, bool) (string, error) { return "key", nil }
-
-func (guestOnly) EndSessions(context.Context, string) error { return nil }
-
-func (guestOnly) SessionEpoch(string) uint64 { return 0 }
-
 func (guestOnly) Opened() error { return nil }
 
 const peer = "127.0.0.1:54084 -> 127.0.0.1:5672"
 
 func newFake() *fakeSource {
 	started := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	return &fakeSource{
+	f := &fakeSource{
 		node: apitypes.Node{
 			Name: "b1", Started: started, MemoryUsed: 10, MemoryLimit: 100, DiskFree: 5, DiskFreeLimit: 50, DiskAlarm: true,
 			DataDirectory: "data",
@@ -231,12 +225,6 @@ func newFake() *fakeSource {
 			},
 			PromotionsTotal: 2, PromotionsUnclean: 1,
 		},
-		fakeRules: fakeRules{limits: map[topology.LimitOf]apitypes.Limits{}},
-		fakeAccess: fakeAccess{
-			vhosts:      []topology.Vhost{{Name: "other"}, {Name: "/", Description: "Default virtual host"}},
-			users:       []topology.User{{Name: "guest", Tags: []string{"administrator"}}, {Name: "admin", Tags: []string{"management"}}},
-			permissions: []topology.Permission{{User: "guest", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}},
-		},
 		queueList: []apitypes.Queue{
 			{Vhost: "/", Name: "q2", State: "running", Node: "b1", Type: "quorum", Durable: true, Members: []string{"b1"}},
 			{
@@ -262,6 +250,11 @@ func newFake() *fakeSource {
 		channelList: []apitypes.Channel{{Name: peer + " (1)", Number: 1, Node: "b1", Connection: apitypes.ConnectionDetails{Name: peer}, Vhost: "/", User: "guest", State: "running", Confirm: true}},
 		closed:      map[string]string{},
 	}
+	f.state = topology.New()
+	f.must(topology.AppendPutVhost(nil, topology.Vhost{Name: "other"}))
+	f.must(topology.AppendKeepSessionKey(nil, "key"))
+	f.addUser("admin", "management")
+	return f
 }
 
 func newServer(f *fakeSource) *Server {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // brokersOf returns the server of b1 and the fake sources of three brokers. Each broker has one
@@ -86,8 +85,7 @@ func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 func TestConsumersAreCountedOnce(t *testing.T) {
 	s, fakes := brokersOf()
 	for _, f := range fakes {
-		f.users = append(f.users, topology.User{Name: "app", Tags: []string{"management"}})
-		f.permissions = append(f.permissions, topology.Permission{User: "app", Vhost: "/"})
+		f.addUser("app", "management", "/")
 	}
 	want := 0
 	for _, q := range fakes[0].queueList {

@@ -54,10 +54,8 @@ func TestEachLinkShowsTheStatusFromItsOwnBroker(t *testing.T) {
 
 func TestLinkRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
-	f.vhosts = append(f.vhosts, topology.Vhost{Name: "other"})
 	for _, tag := range []string{"management", "monitoring", "policymaker"} {
-		f.users = append(f.users, topology.User{Name: tag, Tags: []string{tag}})
-		f.permissions = append(f.permissions, topology.Permission{User: tag, Vhost: "/"})
+		f.addUser(tag, tag, "/")
 	}
 	federated := apitypes.Link{Vhost: "/", Kind: apitypes.LinkExchange, Name: "x", Upstream: "north", Node: f.node.Name, Owner: "guest"}
 	elsewhere := plannedShovel("secret", "")
@@ -110,7 +108,7 @@ func TestMetricsShowLinks(t *testing.T) {
 
 func TestAUserWithTheOperatorsNameMovesWithItsOwnRights(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, topology.User{Name: topology.Operator}) // An older release has created the user.
+	f.addUser(topology.Operator, "") // An older release has created the user.
 	if _, status, err := newServer(f).MoveBatch(t.Context(), topology.Operator, "/", apitypes.MoveRequest{Queue: "q"}); status != 401 {
 		t.Errorf("the batch got %d, %v; want 401 for a user without tags", status, err)
 	}

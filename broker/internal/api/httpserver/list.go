@@ -198,3 +198,6 @@ func nameFilter(name string, isRegexp bool) (func(string) bool, error) {
 	}
 	return re.MatchString, nil
 }
+
+// itself is the view of an item that needs no conversion.
+func itself[T any](item *T) *T { return item }

@@ -1,15 +1,12 @@
 package httpserver
 
-import (
-	"testing"
-
-	"github.com/mirrormq/mirrormq/internal/model/topology"
-)
+import "testing"
 
 func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}}, topology.User{Name: "stranger", Tags: []string{"policymaker"}})
-	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})
+	f.addUser("maker", "policymaker", "/")
+	f.addUser("looker", "management", "/")
+	f.addUser("stranger", "policymaker")
 	s := newServer(f)
 	const (
 		body = `{"pattern":"^q","definition":{"max-length":5,"overflow":"drop-head"},"priority":2,"apply-to":"queues"}`

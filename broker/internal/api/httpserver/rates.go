@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // newMessageStats returns the counters with their rates.
@@ -167,7 +168,7 @@ func (r *rates) sample(ctx context.Context, now time.Time) {
 	setQueues(&total, r.source.Totals(queues))
 	collecting.Wait()
 	vhosts := make(map[string]bool)
-	for _, v := range r.source.Vhosts() {
+	for _, v := range read(r.source, (*topology.State).Vhosts) {
 		vhosts[v.Name] = true
 	}
 	r.mu.Lock()

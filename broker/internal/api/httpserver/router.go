@@ -21,11 +21,21 @@ type route struct {
 	methods map[string]handler
 }
 
+func onGet(h handler) map[string]handler    { return map[string]handler{http.MethodGet: h} }
+func onPost(h handler) map[string]handler   { return map[string]handler{http.MethodPost: h} }
+func onDelete(h handler) map[string]handler { return map[string]handler{http.MethodDelete: h} }
+
+// managed returns the methods of an object that can be read, put and deleted.
+func managed(get, put, remove handler) map[string]handler {
+	return map[string]handler{http.MethodGet: get, http.MethodPut: put, http.MethodDelete: remove}
+}
+
 // routes returns all API routes. GET handlers also serve HEAD. If withLimits is set, each GET
 // handler waits for a slot; the slots limit the number of concurrent requests. Requests from other
 // brokers need no slot. Otherwise two brokers whose slots are all taken could wait for each other.
 func (s *Server) routes(withLimits bool) []route {
-	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.topicPermissionRoutes(),
+	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterRoutes(), s.controlRoutes(), s.healthRoutes(),
+		s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.linkRoutes(), s.migrationRoutes(), s.permissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {
@@ -37,7 +47,7 @@ func (s *Server) routes(withLimits bool) []route {
 	routes = append(routes, s.messageRoutes(withLimits)...)
 	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupRoutes()...)
-	return append(routes, route{"aliveness-test/*", managing, map[string]handler{http.MethodGet: s.limiters.probes.limitAPI(s.alive)}})
+	return append(routes, route{"aliveness-test/*", managing, onGet(s.limiters.probes.limitAPI(s.alive))})
 }
 
 // messageRoutes returns the routes for individual messages. The queue's leader serves these routes.
@@ -71,113 +81,104 @@ func (s *Server) messageRoutes(withLimits bool) []route {
 
 // clusterRoutes returns the routes that show and change the cluster.
 func (s *Server) clusterRoutes() []route {
-	post := func(h handler) map[string]handler { return map[string]handler{http.MethodPost: h} }
 	return []route{
-		{"cluster", monitoring, map[string]handler{http.MethodGet: s.cluster}},
-		{"cluster/transfer", administrating, post(s.transfer)},
-		{"cluster/replace", administrating, post(s.onMember(replaceTime, s.config.Source.Replace))},
-		{"cluster/drain", administrating, post(s.onMember(decisionTime, s.config.Source.Drain))},
-		{"cluster/undrain", administrating, post(s.onMember(decisionTime, s.config.Source.Undrain))},
-		{"cluster/remove", administrating, post(s.onMember(decisionTime, s.config.Source.Remove))},
-		{"cluster/settings", administrating, post(s.resize)},
-		{"cluster/place", administrating, post(s.place)},
-		{"cluster/move", administrating, post(s.relocateQueue)},
-		{"cluster/open", administrating, post(s.openCluster)},
+		{"cluster", monitoring, onGet(s.cluster)},
+		{"cluster/transfer", administrating, onPost(s.transfer)},
+		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.config.Source.Replace))},
+		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.config.Source.Drain))},
+		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.config.Source.Undrain))},
+		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.config.Source.Remove))},
+		{"cluster/settings", administrating, onPost(s.resize)},
+		{"cluster/place", administrating, onPost(s.place)},
+		{"cluster/move", administrating, onPost(s.relocateQueue)},
+		{"cluster/open", administrating, onPost(s.openCluster)},
 	}
 }
 
 // resources returns the routes of most resources. Each handler omits the objects that the user may
 // not see.
 func (s *Server) resources() []route {
-	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
-	post := func(h handler) map[string]handler { return map[string]handler{http.MethodPost: h} }
-	managed := func(get, put, remove handler) map[string]handler {
-		return map[string]handler{http.MethodGet: get, http.MethodPut: put, http.MethodDelete: remove}
-	}
 	exported := map[string]handler{http.MethodGet: s.export, http.MethodPost: s.limiters.imports.limitAPI(s.importDefinitions)}
 	return []route{
-		{"overview", managing, get(s.overview)},
-		{"whoami", managing, get(s.whoami)},
-		{"whoami/permissions", managing, get(s.ownPermissions)},
-		{"version", managing, get(s.version)},
-		{"pages", managing, get(s.pages)},
-		{"arguments", managing, get(s.knownArguments)},
+		{"overview", managing, onGet(s.overview)},
+		{"whoami", managing, onGet(s.whoami)},
+		{"whoami/permissions", managing, onGet(s.ownPermissions)},
+		{"version", managing, onGet(s.version)},
+		{"pages", managing, onGet(s.pages)},
+		{"arguments", managing, onGet(s.knownArguments)},
 		{"cluster-name", managing, map[string]handler{http.MethodGet: s.clusterName, http.MethodPut: s.only(administrating, s.putClusterName)}},
-		{"auth/hash_password/*", managing, get(s.hashPassword)},
-		{"reset", administrating, map[string]handler{http.MethodDelete: s.resetStatistics}},
-		{"reset/*", administrating, map[string]handler{http.MethodDelete: s.resetStatistics}},
+		{"auth/hash_password/*", managing, onGet(s.hashPassword)},
+		{"reset", administrating, onDelete(s.resetStatistics)},
+		{"reset/*", administrating, onDelete(s.resetStatistics)},
 		{"feature-flags/*/enable", administrating, map[string]handler{http.MethodPut: s.nothingToDo}},
 		{"definitions", administrating, exported},
 		{"definitions/*", administrating, exported},
 		{"all-configuration", administrating, exported}, // An older name.
-		{"rebalance/queues", administrating, post(s.nothingToDo)},
-		{"nodes", monitoring, get(s.nodes)},
-		{"nodes/*", monitoring, get(s.node)},
-		{"nodes/*/memory", monitoring, get(s.nodeMemory)},
-		{"nodes/*/memory/relative", monitoring, get(s.nodeMemoryShares)},
-		{"users", administrating, get(s.users)},
-		{"users/without-permissions", administrating, get(s.usersWithoutPermissions)},
-		{"users/bulk-delete", administrating, post(s.deleteUsers)},
+		{"rebalance/queues", administrating, onPost(s.nothingToDo)},
+		{"nodes", monitoring, onGet(s.nodes)},
+		{"nodes/*", monitoring, onGet(s.node)},
+		{"nodes/*/memory", monitoring, onGet(s.nodeMemory)},
+		{"nodes/*/memory/relative", monitoring, onGet(s.nodeMemoryShares)},
+		{"users", administrating, onGet(s.users)},
+		{"users/without-permissions", administrating, onGet(s.usersWithoutPermissions)},
+		{"users/bulk-delete", administrating, onPost(s.deleteUsers)},
 		{"users/*", administrating, managed(s.user, s.putUser, s.deleteUser)},
-		{"users/*/permissions", administrating, get(s.userPermissions)},
-		{"permissions", administrating, get(s.permissions)},
-		{"permissions/*/*", administrating, managed(s.permission, s.putPermission, s.deletePermission)},
-		{"connections", managing, get(s.connections)},
+		{"connections", managing, onGet(s.connections)},
 		{"connections/*", managing, map[string]handler{
 			http.MethodGet:    s.connection,
 			http.MethodDelete: s.closeConnection,
 		}},
-		{"connections/*/channels", managing, get(s.connectionChannels)},
+		{"connections/*/channels", managing, onGet(s.connectionChannels)},
 		{"connections/username/*", managing, map[string]handler{
 			http.MethodGet:    s.userConnections,
 			http.MethodDelete: s.closeUserConnections,
 		}},
-		{"channels", managing, get(s.channels)},
-		{"channels/*", managing, get(s.channel)},
-		{"consumers", managing, get(s.consumers)},
-		{"consumers/*", managing, get(s.consumersOf)},
-		{"queues", managing, get(s.queues)},
-		{"queues/detailed", managing, get(s.queues)}, // The plain list already has all details.
-		{"queues/*", managing, get(s.queuesOf)},
+		{"channels", managing, onGet(s.channels)},
+		{"channels/*", managing, onGet(s.channel)},
+		{"consumers", managing, onGet(s.consumers)},
+		{"consumers/*", managing, onGet(s.consumersOf)},
+		{"queues", managing, onGet(s.queues)},
+		{"queues/detailed", managing, onGet(s.queues)}, // The plain list already has all details.
+		{"queues/*", managing, onGet(s.queuesOf)},
 		{"queues/*/*", managing, managed(s.queue, s.putQueue, s.deleteQueue)},
-		{"queues/*/*/actions", administrating, post(s.queueAction)},
-		{"queues/quorum/*/*/status", managing, get(s.queueMembers)},
-		{"queues/*/*/contents", managing, map[string]handler{http.MethodDelete: s.purgeQueue}},
-		{"queues/*/*/get", managing, post(s.limiters.gets.limitAPI(s.get))},
-		{"queues/*/*/bindings", managing, get(s.queueBindings)},
-		{"exchanges", managing, get(s.exchanges)},
-		{"exchanges/*", managing, get(s.exchangesOf)},
+		{"queues/*/*/actions", administrating, onPost(s.queueAction)},
+		{"queues/quorum/*/*/status", managing, onGet(s.queueMembers)},
+		{"queues/*/*/contents", managing, onDelete(s.purgeQueue)},
+		{"queues/*/*/get", managing, onPost(s.limiters.gets.limitAPI(s.get))},
+		{"queues/*/*/bindings", managing, onGet(s.queueBindings)},
+		{"exchanges", managing, onGet(s.exchanges)},
+		{"exchanges/*", managing, onGet(s.exchangesOf)},
 		{"exchanges/*/*", managing, managed(s.exchange, s.putExchange, s.deleteExchange)},
-		{"exchanges/*/*/publish", managing, post(s.limiters.publishes.limitAPI(s.publish))},
-		{"exchanges/*/*/route", managing, post(s.route)},
-		{"exchanges/*/*/bindings/source", managing, get(s.exchangeBindings)},
-		{"exchanges/*/*/bindings/destination", managing, get(s.exchangeBindings)},
-		{"bindings", managing, get(s.bindings)},
-		{"bindings/*", managing, get(s.bindingsOf)},
+		{"exchanges/*/*/publish", managing, onPost(s.limiters.publishes.limitAPI(s.publish))},
+		{"exchanges/*/*/route", managing, onPost(s.route)},
+		{"exchanges/*/*/bindings/source", managing, onGet(s.exchangeBindings)},
+		{"exchanges/*/*/bindings/destination", managing, onGet(s.exchangeBindings)},
+		{"bindings", managing, onGet(s.bindings)},
+		{"bindings/*", managing, onGet(s.bindingsOf)},
 	}
 }
 
 // summaryRoutes returns the routes that sum up the cluster for the page's first view.
 func (s *Server) summaryRoutes() []route {
-	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
 	return []route{
-		{"history", managing, get(s.history)},
-		{"history/*", managing, get(s.history)},
-		{"attention", managing, get(s.attention)},
-		{"attention/*", managing, get(s.attention)},
+		{"history", managing, onGet(s.history)},
+		{"history/*", managing, onGet(s.history)},
+		{"attention", managing, onGet(s.attention)},
+		{"attention/*", managing, onGet(s.attention)},
 	}
 }
 
 func (s *Server) vhostRoutes() []route {
-	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
 	return []route{
-		{"vhosts", managing, get(s.vhosts)},
-		{"vhosts/*", administrating, map[string]handler{http.MethodGet: s.vhost, http.MethodPut: s.putVhost, http.MethodDelete: s.deleteVhost}},
-		{"vhosts/*/permissions", administrating, get(s.vhostPermissions)},
-		{"vhosts/*/deletion/protection", administrating, map[string]handler{http.MethodPost: s.protectVhost, http.MethodDelete: s.unprotectVhost}},
-		{"vhosts/*/start/*", administrating, map[string]handler{http.MethodPost: s.nothingToDo}},
-		{"vhosts/*/connections", managing, get(s.vhostConnections)},
-		{"vhosts/*/channels", managing, get(s.vhostChannels)},
+		{"vhosts", managing, onGet(s.vhosts)},
+		{"vhosts/*", administrating, managed(s.vhost, s.putVhost, s.deleteVhost)},
+		{"vhosts/*/deletion/protection", administrating, map[string]handler{
+			http.MethodPost:   s.setProtection("vhost protected over http", "true"),
+			http.MethodDelete: s.setProtection("vhost protection removed over http", ""),
+		}},
+		{"vhosts/*/start/*", administrating, onPost(s.nothingToDo)},
+		{"vhosts/*/connections", managing, onGet(s.vhostConnections)},
+		{"vhosts/*/channels", managing, onGet(s.vhostChannels)},
 	}
 }
 
@@ -329,4 +330,20 @@ func notFound(w http.ResponseWriter) {
 
 func badRequest(w http.ResponseWriter, reason string) {
 	writeError(w, http.StatusBadRequest, "bad_request", reason)
+}
+
+// checkValid reports whether the problem is "". If not, it responds with 400.
+func checkValid(w http.ResponseWriter, problem string) bool {
+	if problem != "" {
+		badRequest(w, problem)
+	}
+	return problem == ""
+}
+
+// checkFound returns its argument, and responds with 404 if that is false.
+func checkFound(w http.ResponseWriter, found bool) bool {
+	if !found {
+		notFound(w)
+	}
+	return found
 }

@@ -1,18 +1,12 @@
 package httpserver
 
-import (
-	"testing"
-
-	"github.com/mirrormq/mirrormq/internal/model/topology"
-)
+import "testing"
 
 func TestLimitAndParameterRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}})
-	f.vhosts = append(f.vhosts, topology.Vhost{Name: "other"})
-	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})
-	f.users = append(f.users, topology.User{Name: "monitor", Tags: []string{"monitoring"}})
-	f.permissions = append(f.permissions, topology.Permission{User: "monitor", Vhost: "/"})
+	f.addUser("maker", "policymaker", "/")
+	f.addUser("looker", "management", "/")
+	f.addUser("monitor", "monitoring", "/")
 	s := newServer(f)
 	const value = `{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}`
 	const shovel = `{"value":` + value + `}`

@@ -64,6 +64,7 @@ func (c *Config) setDefaults() {
 // Server is the HTTP side of one broker.
 type Server struct {
 	config   Config
+	topology Topology
 	rates    *rates
 	http     *http.Server
 	open     []*http.Server // servers that require no login
@@ -82,7 +83,9 @@ type Server struct {
 // is called, but its Handler can be used at once.
 func New(c Config) *Server {
 	c.setDefaults()
-	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets}}
+	s := &Server{
+		config: c, topology: c.Source, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets},
+	}
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Source.Node is slow, and list responses need the name often.
 	s.asked = newRouter(append(s.routes(false), route{reportPath, administrating, map[string]handler{http.MethodGet: s.clientReport}}))
 	c.Metrics.Attach(c.Source, c.Version)

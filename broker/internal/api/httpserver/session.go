@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
@@ -69,13 +70,21 @@ func newSession(key string, u *topology.User, epoch uint64, now time.Time) strin
 	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, epoch, ends))
 }
 
+// sessionKey returns the key with which all brokers sign sessions, or "" before the first sign-in.
+func (s *Server) sessionKey() string { return read(s.topology, (*topology.State).SessionKey) }
+
+// sessionEpoch returns a number that rises whenever a user's sessions end.
+func (s *Server) sessionEpoch(user string) uint64 {
+	return read(s.topology, func(state *topology.State) uint64 { return state.SessionEpoch(user) })
+}
+
 // sessionOf returns the user of the request's session, if the session is valid.
 func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 	if len(r.Cookies()) == 0 {
 		return "", false
 	}
-	key, err := s.config.Authenticator.SessionKey(r.Context(), false)
-	if err != nil || key == "" {
+	key := s.sessionKey()
+	if key == "" {
 		return "", false
 	}
 	cookie, err := r.Cookie(cookieName(key, overHTTPS(r)))
@@ -92,8 +101,8 @@ func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 	if cmp.Or(err, timeErr, signatureErr) != nil || time.Now().Unix() >= ends {
 		return "", false
 	}
-	u, there := s.config.Source.User(string(name))
-	if !there || !hmac.Equal(signature, sign(key, &u, s.config.Authenticator.SessionEpoch(u.Name), ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
+	u := s.findUser(string(name))
+	if u == nil || !hmac.Equal(signature, sign(key, u, s.sessionEpoch(u.Name), ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
 		return "", false
 	}
 	return u.Name, true
@@ -119,8 +128,8 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	} else if !decode(w, r, &given) {
 		return
 	}
-	u, there := s.config.Source.User(given.Username) // Read the user before authenticating: if the password changes meanwhile, the session is signed with the old hash and is invalid.
-	epoch := s.config.Authenticator.SessionEpoch(given.Username)
+	u := s.findUser(given.Username) // Read the user before authenticating: if the password changes meanwhile, the session is signed with the old hash and is invalid.
+	epoch := s.sessionEpoch(given.Username)
 	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
 		s.refuseLogin(w, r, given.Username, err)
 		return
@@ -130,18 +139,20 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		refuse(w, refusals[managing])
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
-	defer cancel()
-	key, err := s.config.Authenticator.SessionKey(ctx, true)
-	if err != nil {
-		writeFailure(w, err)
-		return
+	if s.sessionKey() == "" {
+		ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+		defer cancel()
+		if _, err := s.submit(ctx, edit{ops: topology.AppendKeepSessionKey(nil, rand.Text()+rand.Text())}); err != nil {
+			writeFailure(w, err)
+			return
+		}
 	}
-	if !there {
+	if u == nil {
 		s.refuseLogin(w, r, given.Username, errors.New("the user was deleted meanwhile"))
 		return
 	}
-	setCookie(w, r, key, newSession(key, &u, epoch, time.Now()), sessionTime)
+	key := s.sessionKey() // Another broker's key may have been stored first.
+	setCookie(w, r, key, newSession(key, u, epoch, time.Now()), sessionTime)
 	s.whoami(w, r, nil)
 }
 
@@ -151,16 +162,15 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	key, err := s.config.Authenticator.SessionKey(ctx, false)
-	if err != nil {
+	if err := s.config.Authenticator.Opened(); err != nil {
 		s.refuseLogin(w, r, "", err)
 		return
 	}
-	if key != "" {
+	if key := s.sessionKey(); key != "" {
 		setCookie(w, r, key, "", -sessionTime)
 	}
-	if user, ok := s.sessionOf(r); ok {
-		if err := s.config.Authenticator.EndSessions(ctx, user); err != nil {
+	if user, ok := s.sessionOf(r); ok && s.topology.FormatLevel() >= topology.SessionEpochLevel { // Release 0.2.0 has no epochs.
+		if _, err := s.submit(ctx, edit{ops: topology.AppendRaiseSessionEpoch(nil, user, s.sessionEpoch(user)+1)}); err != nil {
 			writeFailure(w, fmt.Errorf("the cookie is deleted here, but copies of it may still work: %w", err))
 			return
 		}
@@ -180,7 +190,7 @@ type ownPermission struct {
 // actions.
 func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	own := []ownPermission{}
-	for _, p := range s.config.Source.Permissions() {
+	for _, p := range read(s.topology, (*topology.State).Permissions) {
 		if p.User == viewerOf(r).name {
 			own = append(own, ownPermission{p.Vhost, p.Configure, p.Write, p.Read})
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // signIn sends credentials as the web page does.
@@ -52,7 +54,7 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 	if w := signIn(s, "application/json", `{"username":"guest","password":"guest"}`); w.Code != 401 {
 		t.Errorf("signing in as guest from a remote address: got status %d, want 401", w.Code)
 	}
-	f.users[1].Tags = nil
+	f.addUser("admin", "")
 	if w := signIn(s, "application/json", signingIn); w.Code != 401 || !strings.Contains(body(w), "Not management user") || len(w.Result().Cookies()) > 0 {
 		t.Errorf("signing in as a user without tags: status %d, want 401 without a cookie", w.Code)
 	}
@@ -60,13 +62,19 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 
 func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	for name, end := range map[string]func(*fakeSource, *http.Cookie){
-		"a changed password": func(f *fakeSource, _ *http.Cookie) { f.users[1].PasswordHash = []byte("other") },
-		"changed tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },
-		"a deleted user":     func(f *fakeSource, _ *http.Cookie) { f.users = f.users[:1] },
-		"an expired cookie": func(f *fakeSource, c *http.Cookie) {
-			c.Value = newSession("key", &f.users[1], 0, time.Now().Add(-sessionTime))
+		"a changed password": func(f *fakeSource, _ *http.Cookie) {
+			hash := topology.HashPassword([]byte("salt"), "other")
+			f.must(topology.AppendPutUser(nil, topology.User{Name: "admin", PasswordHash: hash, Tags: []string{"management"}}))
 		},
-		"a wrong signing key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], 0, time.Now()) },
+		"changed tags":   func(f *fakeSource, _ *http.Cookie) { f.addUser("admin", "administrator") },
+		"a deleted user": func(f *fakeSource, _ *http.Cookie) { f.must(topology.AppendDeleteUser(nil, "admin")) },
+		"signing out":    func(f *fakeSource, c *http.Cookie) { serve(newServer(f), with(c, "DELETE", "/api/login")) },
+		"an expired cookie": func(f *fakeSource, c *http.Cookie) {
+			c.Value = newSession("key", f.state.User("admin"), 0, time.Now().Add(-sessionTime))
+		},
+		"a wrong signing key": func(f *fakeSource, c *http.Cookie) {
+			c.Value = newSession("other", f.state.User("admin"), 0, time.Now())
+		},
 		"a forged expiry time": func(_ *fakeSource, c *http.Cookie) { c.Value = strings.Replace(c.Value, ".1", ".2", 1) },
 		"a forged user name":   func(_ *fakeSource, c *http.Cookie) { c.Value = "Z3Vlc3Q" + c.Value[strings.Index(c.Value, "."):] },
 		"a missing signature":  func(_ *fakeSource, c *http.Cookie) { c.Value = c.Value[:strings.LastIndex(c.Value, ".")] },
@@ -81,7 +89,7 @@ func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 		expectStatus(t, name+", after the change", serve(s, with(cookie, "GET", "/api/whoami")), 401)
 	}
 	f := newFake()
-	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], 0, time.Now())}
+	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", f.state.User("guest"), 0, time.Now())}
 	expectStatus(t, "guest's session from a remote address", serve(newServer(f), with(guest, "GET", "/api/whoami")), 401)
 }
 

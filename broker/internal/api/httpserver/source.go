@@ -26,13 +26,6 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// Admit returns nil if the user may connect from the given address.
 	Admit(user string, remote net.Addr) error
-	// SessionKey returns the key with which all brokers sign sessions. If there is no key yet, the
-	// argument create decides: SessionKey generates a key if it is true, and returns "" otherwise.
-	SessionKey(ctx context.Context, create bool) (string, error)
-	// SessionEpoch returns a number that rises whenever a user's sessions end.
-	SessionEpoch(user string) uint64
-	// EndSessions ends all of a user's sessions, at all brokers.
-	EndSessions(ctx context.Context, user string) error
 	// Opened returns ErrNotReady with a reason until the broker knows its users, and nil afterwards.
 	Opened() error
 }
@@ -79,8 +72,7 @@ type Source interface {
 	// much rebalancing is left. It asks the groups' leaders.
 	ClusterWithShares() apitypes.Cluster
 
-	Access
-	Rules
+	Topology
 	Links
 	Importer
 	Backups
@@ -96,6 +88,9 @@ type Source interface {
 	// Route finds the queues that a message would go to, in the order of their names.
 	// It returns an error for a CC or BCC header that is not a list.
 	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
+	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
+	// definition stands for its deletion. REQUIRES: any other p has passed Server.preparePolicy.
+	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
 	// BindingsTo returns the bindings to one queue or exchange, in any order.
 	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
 	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
@@ -110,70 +105,6 @@ type Source interface {
 	// ClientCases returns the cases among this broker's clients that need attention. It is called once
 	// in each round of sampling.
 	ClientCases(now time.Time) apitypes.ClientCases
-}
-
-// Access is the part of a Source that manages users, permissions, vhosts and policies. A method
-// that makes a change returns once every reachable broker has applied the change. If no majority of
-// brokers is up, the call blocks until ctx ends, and the change may still take effect later. Errors
-// wrap ErrInvalid or ErrRefused; deleting a missing object returns ErrNotFound.
-type Access interface {
-	Users() []topology.User
-	// User returns one user. It is called for each request.
-	User(name string) (topology.User, bool)
-	// MayEnter reports whether the vhost exists and the user has permissions in it.
-	MayEnter(user, vhost string) bool
-	// PutUser creates a user, or changes a user's password and tags.
-	PutUser(ctx context.Context, u topology.User) (created bool, err error)
-	DeleteUser(ctx context.Context, name string) error
-	// HashPassword returns a value for User.PasswordHash, using SHA-256.
-	HashPassword(password string) []byte
-
-	Permissions() []topology.Permission
-	// PutPermission sets a user's permissions in a vhost. It returns ErrNotFound if there is no such
-	// user or vhost.
-	PutPermission(ctx context.Context, p topology.Permission) (created bool, err error)
-	DeletePermission(ctx context.Context, user, vhost string) error
-
-	Vhosts() []topology.Vhost
-	// PutVhost creates a vhost or updates its metadata. The creator gets full permissions in a new
-	// vhost.
-	PutVhost(ctx context.Context, v topology.Vhost, creator string) (created bool, err error)
-	// DeleteVhost deletes a vhost with all that is in it, and closes its connections.
-	DeleteVhost(ctx context.Context, name string) error
-
-	Policies() []topology.Policy
-	// PutPolicy creates or replaces a policy.
-	PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error)
-	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
-	// definition stands for its deletion.
-	PolicyLosses(p topology.Policy) ([]apitypes.PolicyLoss, error)
-	DeletePolicy(ctx context.Context, vhost, name string, operator bool) error
-}
-
-// Rules is the part of a Source that manages limits, parameters and topic permissions. Changes
-// behave as described for Access.
-type Rules interface {
-	// Limits returns the limits of the vhosts and users that have any.
-	Limits() map[topology.LimitOf]apitypes.Limits
-	// PutLimits atomically changes limits of a vhost or a user. A nil value removes a limit. It
-	// returns ErrNotFound if there is no such vhost or user.
-	PutLimits(ctx context.Context, of topology.LimitOf, most map[string]*int64) error
-
-	// Parameters returns all vhost parameters and global parameters.
-	Parameters() []topology.Parameter
-	// PutParameter creates or updates a parameter, with its owner. It returns ErrNotFound if there is
-	// no such vhost.
-	PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error)
-	// DeleteParameter deletes a parameter. It ignores p.Value.
-	DeleteParameter(ctx context.Context, p topology.Parameter) error
-
-	TopicPermissions() []topology.TopicPermission
-	// PutTopicPermission sets the keys that a user may publish and bind with. It returns ErrNotFound
-	// if there is no such user or vhost.
-	PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error)
-	// DeleteTopicPermission removes a user's topic permission for one exchange. If exchange is nil, it
-	// removes the user's topic permissions for all exchanges of the vhost.
-	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
 }
 
 // Links is the part of a Source that knows shovels, federation links and moves.

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // exchange is an HTTP request and its expected response (not an AMQP exchange). The field answer is
@@ -45,8 +44,8 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		{"GET", "users/alice", "", 404, nothing},
 		{"PUT", "users/alice", `{"password":"secret","tags":"administrator"}`, 201, ""},
 		{"PUT", "users/alice", `{"password":"secret","tags":"administrator"}`, 204, ""},
-		{"GET", "users/alice", "", 200, `{"name":"alice","password_hash":"aGFzaCBvZiBzZWNyZXQ=",` +
-			`"hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],"limits":{}}`},
+		{"GET", "users/alice", "", 200, `{"name":"alice","password_hash":"`},
+		{"GET", "users/alice", "", 200, `","hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],"limits":{}}`},
 		{"PUT", "users/bob", `{"password":"secret","tags":["management","policymaker"]}`, 201, ""},
 		{"GET", "users/bob", "", 200, `"tags":["management","policymaker"]`},
 		// The body has a byte-order mark and ends with CRLF, like a file saved by some editors.
@@ -77,6 +76,9 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		{"PUT", "users/a%2Fb%20c", `{"password":"x","tags":""}`, 201, ""},
 		{"GET", "users/a%2Fb%20c", "", 200, `"name":"a/b c"`},
 	})
+	if !f.state.VerifyPassword("alice", "secret") {
+		t.Error("alice's hash does not match the password that was put")
+	}
 	var names []string
 	for _, u := range get[[]object](t, newServer(f), "/api/users/") {
 		names = append(names, u["name"].(string))
@@ -91,7 +93,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 
 func TestPermissionsAreManagedAsInRabbitMQ(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, topology.User{Name: "alice"})
+	f.addUser("alice", "")
 	const all = `{"configure":".*","write":"^a","read":""}`
 	play(t, newServer(f), "guest", []exchange{
 		{"GET", "users/alice/permissions", "", 200, "[]"},
@@ -114,9 +116,8 @@ func TestPermissionsAreManagedAsInRabbitMQ(t *testing.T) {
 		{"DELETE", "permissions/%2f/alice", "", 204, ""},
 		{"DELETE", "permissions/%2f/alice", "", 404, nothing},
 		{"DELETE", "permissions/nope/alice", "", 404, nothing},
+		{"PUT", "permissions/%2f/alice", `{"configure":"","write":"","read":"("}`, 400, `{"error":"bad_request","reason":"invalid_regexp: read: `},
 	})
-	f.err = fmt.Errorf("%w: invalid_regexp: read: missing )", apitypes.ErrInvalid)
-	play(t, newServer(f), "guest", []exchange{{"PUT", "permissions/%2f/alice", all, 400, `{"error":"bad_request","reason":"invalid_regexp: read: missing )"}`}})
 }
 
 func TestVhostsAreManagedAsInRabbitMQ(t *testing.T) {

@@ -35,17 +35,17 @@ var tagsOf = [...][]string{
 
 // viewer is the user who makes a request.
 type viewer struct {
-	name   string // "" for the local operator, who authenticates with a token and has no user name
-	tags   []string
-	source Source
+	name     string // "" for the local operator, who authenticates with a token and has no user name
+	tags     []string
+	topology Topology
 }
 
 type viewerKey struct{}
 
 // withViewer returns r with the named user as its viewer.
 func (s *Server) withViewer(r *http.Request, name string) *http.Request {
-	v := &viewer{name: name, source: s.config.Source}
-	if u, ok := s.config.Source.User(name); ok {
+	v := &viewer{name: name, topology: s.topology}
+	if u := s.findUser(name); u != nil {
 		v.tags = u.Tags
 	}
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
@@ -53,7 +53,7 @@ func (s *Server) withViewer(r *http.Request, name string) *http.Request {
 
 // withOperator returns r with the local operator, an administrator, as its viewer.
 func (s *Server) withOperator(r *http.Request) *http.Request {
-	v := &viewer{tags: []string{"administrator"}, source: s.config.Source}
+	v := &viewer{tags: []string{"administrator"}, topology: s.topology}
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
 
@@ -66,7 +66,7 @@ func (v *viewer) has(need right) bool {
 
 // mayAccess reports whether the viewer may see the contents of a vhost.
 func (v *viewer) mayAccess(vhost string) bool {
-	return v.has(administrating) || v.source.MayEnter(v.name, vhost)
+	return v.has(administrating) || mayEnter(v.topology, v.name, vhost)
 }
 
 // cachedMayAccess returns a version of mayAccess that caches its results, for use in lists.

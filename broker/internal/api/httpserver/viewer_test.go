@@ -25,11 +25,12 @@ const (
 func withPeople() *fakeSource {
 	f := newFake()
 	for name, tag := range map[string]string{
-		"none": "", "odd": "odd", "mgmt": "management", "pol": "policymaker", "mon": "monitoring", "adm": "administrator",
+		"none": "", "odd": "odd", "pol": "policymaker", "mon": "monitoring", "adm": "administrator",
 	} {
-		f.users = append(f.users, topology.User{Name: name, Tags: []string{tag}})
+		f.addUser(name, tag)
 	}
-	f.permissions = append(f.permissions, topology.Permission{User: "mgmt", Vhost: "/", Configure: "", Write: "", Read: ""}, topology.Permission{User: "none", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"})
+	f.addUser("mgmt", "management", "/")
+	f.must(topology.AppendPutPermission(nil, topology.Permission{User: "none", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
 	return f
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 func (s *Source) Bindings() (bindings []apitypes.Binding) {
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		queues := state.UnsortedQueues()
 		_, _, count := state.Count()
 		bindings = appendDefaultBindings(make([]apitypes.Binding, 0, len(queues)+count), queues...)
@@ -19,7 +19,7 @@ func (s *Source) Bindings() (bindings []apitypes.Binding) {
 }
 
 func (s *Source) BindingsTo(vhost, destination string, toExchange bool) (bindings []apitypes.Binding) {
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		if q := state.Queue(vhost, destination); q != nil && !toExchange {
 			bindings = appendDefaultBindings(nil, q)
 		}

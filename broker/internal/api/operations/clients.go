@@ -20,7 +20,7 @@ func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (nam
 	if err != nil {
 		return nil, err
 	}
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		queues, _ := state.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return table }, nil, more...)
 		for _, q := range amqp091.WithoutHiddenQueues(queues) {
 			names = append(names, q.Name)
@@ -43,7 +43,7 @@ func (s *Source) Totals(queues []apitypes.Queue) figures.Totals {
 		totals.MessagesBytes += q.Bytes
 	}
 	totals.Queues = len(queues)
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		totals.Vhosts, totals.Exchanges, totals.Bindings = state.Count()
 	})
 	s.server.Count(&totals)

@@ -92,7 +92,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		return v
 	}
 	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		v.QueuesRelocating, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
 	})
 	members := s.Metadata.Members()

@@ -1,8 +1,12 @@
-// Package operations connects the HTTP API to a broker's components. It implements httpserver.Source for
-// package broker/internal/api/httpserver, which serves RabbitMQ's routes.
+// Package operations carries out the HTTP API's requests in a running broker. It knows the broker's
+// components, but nothing of HTTP: no paths, JSON bodies, status codes or user tags. Those belong to
+// package httpserver, whose interfaces Source implements.
+//
+// Code belongs here if it needs more than the topology: each group's loop and leader, the connections,
+// the jobs or the other brokers. Package httpserver handles users, vhosts, policies and the like
+// itself, and gets only access to the topology from here (topology.go).
 //
 // The broker serves HTTP while it is still starting. At that time a Source knows only its
-// configuration. Later the Source queries the other components: the topology (package metadata), each
-// group's loop and leader, the connections (package amqp091) and the other brokers (package
-// cluster). It omits the data of any component that does not answer within a second.
+// configuration. Later it queries the components, and omits the data of any component that does not
+// answer within a second.
 package operations

@@ -5,21 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-)
-
-const (
-	// levelTime is how long a new link waits for the format level at which the topology can record
-	// owners of links. A new cluster reaches that level just after the cluster has become ready.
-	// levelInterval is the polling interval.
-	levelTime     = 2 * time.Second
-	levelInterval = 10 * time.Millisecond
 )
 
 // PlannedLinks implements httpserver.Links.
@@ -67,16 +57,5 @@ func (s *Source) RestartLink(ctx context.Context, id topology.LinkID, user strin
 		return fmt.Errorf("%w: %w", apitypes.ErrRefused, err)
 	default:
 		return err
-	}
-}
-
-// awaitLinkLevel waits briefly until the topology can record owners. It returns the format level.
-func (s *Source) awaitLinkLevel(ctx context.Context) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, levelTime)
-	defer cancel()
-	for {
-		if level := s.Metadata.FormatLevel(); level >= topology.LinkLevel || base.Sleep(ctx, levelInterval) != nil {
-			return level
-		}
 	}
 }

@@ -137,7 +137,7 @@ func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 		return nil
 	}
 	var queues []string
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		for _, q := range state.AllQueues() {
 			if slices.Contains(groups, q.Group) {
 				queues = append(queues, fmt.Sprintf("%q in %q", q.Name, q.Vhost))

@@ -19,7 +19,7 @@ func (s *Source) readable(user, vhost, name string) (q *topology.Queue, err erro
 		return nil, err
 	}
 	var refusal *amqp.Error
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		if q = state.Queue(vhost, name); user != "" {
 			refusal = state.CheckAccess(user, vhost, topology.Read, topology.QueueKind, name)
 		}
@@ -71,7 +71,7 @@ func (s *Source) checkMove(m backlog.Move) error {
 		return err
 	}
 	var refusal *amqp.Error
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		if m.User != "" {
 			refusal = state.CheckAccess(m.User, m.Vhost, topology.Write, topology.ExchangeKind, "")
 		}

@@ -14,7 +14,7 @@ func (s *Source) LookAtOldBroker(ctx context.Context, user string, source apityp
 	if err := s.notServing(); err != nil {
 		return apitypes.MigrationReport{}, err
 	}
-	s.awaitLinkLevel(ctx) // A new broker would otherwise report what only its first moments lack.
+	s.AwaitLinkLevel(ctx) // A new broker would otherwise report what only its first moments lack.
 	return s.Migrations.Look(ctx, user, source)
 }
 
@@ -22,7 +22,7 @@ func (s *Source) StartMigration(ctx context.Context, user string, source apitype
 	if err := s.notServing(); err != nil {
 		return err
 	}
-	if s.awaitLinkLevel(ctx) < topology.LinkLevel {
+	if s.AwaitLinkLevel(ctx) < topology.LinkLevel {
 		return fmt.Errorf("%w: %w", apitypes.ErrRefused, links.ErrOldBrokers)
 	}
 	return s.Migrations.Start(ctx, user, source)

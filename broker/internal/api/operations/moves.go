@@ -56,7 +56,7 @@ func (s *Source) Moves(ctx context.Context, user string, fresh bool) (moves []ap
 	if err != nil {
 		return nil, err
 	}
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		moves = slices.DeleteFunc(links.Moves(state), func(m apitypes.Move) bool {
 			return user != "" && state.CheckAccess(user, m.Vhost, topology.Read, topology.QueueKind, m.Queue) != nil
 		})

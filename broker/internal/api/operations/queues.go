@@ -101,7 +101,7 @@ func (s *Source) QueueNames() []apitypes.QueueName {
 
 func (s *Source) Describe(names []apitypes.QueueName) []apitypes.Queue {
 	records := make([]*topology.Queue, 0, len(names))
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		for _, q := range names {
 			if record := state.Queue(q.Vhost, q.Name); record != nil {
 				records = append(records, record)
@@ -113,7 +113,7 @@ func (s *Source) Describe(names []apitypes.QueueName) []apitypes.Queue {
 
 func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {
 	var record *topology.Queue
-	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
+	s.View(func(state *topology.State) { record = state.Queue(vhost, name) })
 	if record == nil {
 		return apitypes.Queue{}, nil, apitypes.ErrNotFound
 	}
@@ -126,7 +126,7 @@ func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer,
 
 func (s *Source) Holders(vhost, name string) []apitypes.Holder {
 	var record *topology.Queue
-	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
+	s.View(func(state *topology.State) { record = state.Queue(vhost, name) })
 	if record == nil || !s.Life.Ready() {
 		return nil
 	}

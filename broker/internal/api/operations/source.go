@@ -128,6 +128,9 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 	return err
 }
 
+// Admit implements httpserver.Authenticator.
+func (s *Source) Admit(user string, remote net.Addr) error { return s.Logins.Admit(user, remote) }
+
 var errStarting = errors.New("the broker is starting or stopping")
 
 // notServing returns why the broker does not serve clients, or nil if it does.
@@ -173,21 +176,8 @@ func (s *Source) Log() apitypes.Log {
 	}
 }
 
-func (s *Source) topology(f func(*topology.State)) {
-	if s.isOpen.Load() {
-		s.Metadata.View(f)
-	}
-}
-
-// read calls get on the topology and returns the result. It returns the zero value while the broker
-// starts.
-func read[T any](s *Source, get func(*topology.State) T) (result T) {
-	s.topology(func(state *topology.State) { result = get(state) })
-	return result
-}
-
 func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {
-	s.topology(func(state *topology.State) {
+	s.View(func(state *topology.State) {
 		for _, v := range state.Vhosts() {
 			for _, x := range state.Exchanges(v.Name) {
 				shown := apitypes.Exchange{Vhost: x.Vhost, Name: x.Name, Type: x.Kind, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments}

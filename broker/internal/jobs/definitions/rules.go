@@ -49,12 +49,18 @@ func (r *rules) append(b []byte) []byte {
 
 func appendLimits(b []byte, list []Limits) []byte {
 	for _, l := range list {
-		for _, name := range slices.Sorted(maps.Keys(l.Most)) {
-			if most := l.Most[name]; most != nil {
-				b = topology.AppendPutLimit(b, l.Of, name, *most)
-			} else {
-				b = topology.AppendDeleteLimit(b, l.Of, name)
-			}
+		b = l.AppendOps(b)
+	}
+	return b
+}
+
+// AppendOps appends the topology's ops that make the change.
+func (l Limits) AppendOps(b []byte) []byte {
+	for _, name := range slices.Sorted(maps.Keys(l.Most)) {
+		if most := l.Most[name]; most != nil {
+			b = topology.AppendPutLimit(b, l.Of, name, *most)
+		} else {
+			b = topology.AppendDeleteLimit(b, l.Of, name)
 		}
 	}
 	return b

@@ -41,8 +41,6 @@ func (f *fakeSource) Describe(names []apitypes.QueueName) (queues []apitypes.Que
 	return queues
 }
 
-func (f *fakeSource) HashPassword(password string) []byte { return []byte("hash of " + password) }
-
 // fakeOthers holds the servers of other brokers by name. A request to a nil server times out.
 type fakeOthers struct {
 	others map[string]*Server
@@ -60,72 +58,6 @@ func (f *fakeOthers) Ask(_ context.Context, broker string, question []byte) ([]b
 		return nil, context.DeadlineExceeded
 	}
 	return f.others[broker].Answer(question), nil
-}
-
-// fakeRules keeps limits, parameters and topic permissions in plain maps and slices.
-type fakeRules struct {
-	limits     map[topology.LimitOf]apitypes.Limits
-	parameters []topology.Parameter
-	topics     []topology.TopicPermission
-}
-
-func (f *fakeRules) Limits() map[topology.LimitOf]apitypes.Limits { return maps.Clone(f.limits) }
-func (f *fakeRules) Parameters() []topology.Parameter             { return slices.Clone(f.parameters) }
-func (f *fakeRules) TopicPermissions() []topology.TopicPermission { return slices.Clone(f.topics) }
-
-func (f *fakeRules) PutLimits(_ context.Context, of topology.LimitOf, change map[string]*int64) error {
-	if f.limits[of] == nil {
-		f.limits[of] = apitypes.Limits{}
-	}
-	for name, most := range change {
-		if delete(f.limits[of], name); most != nil {
-			f.limits[of][name] = *most
-		}
-	}
-	maps.DeleteFunc(f.limits, func(_ topology.LimitOf, l apitypes.Limits) bool { return len(l) == 0 })
-	return nil
-}
-
-func (f *fakeRules) removeParameter(p topology.Parameter) bool {
-	n := len(f.parameters)
-	f.parameters = slices.DeleteFunc(f.parameters, func(o topology.Parameter) bool {
-		return o.Vhost == p.Vhost && o.Component == p.Component && o.Name == p.Name
-	})
-	return len(f.parameters) < n
-}
-
-func (f *fakeRules) PutParameter(_ context.Context, p topology.Parameter) (bool, error) {
-	replaced := f.removeParameter(p)
-	f.parameters = append(f.parameters, p)
-	return !replaced, nil
-}
-
-func (f *fakeRules) DeleteParameter(_ context.Context, p topology.Parameter) error {
-	if !f.removeParameter(p) {
-		return apitypes.ErrNotFound
-	}
-	return nil
-}
-
-func (f *fakeRules) remove(user, vhost string, exchange *string) bool {
-	n := len(f.topics)
-	f.topics = slices.DeleteFunc(f.topics, func(p topology.TopicPermission) bool {
-		return p.User == user && p.Vhost == vhost && (exchange == nil || p.Exchange == *exchange)
-	})
-	return len(f.topics) < n
-}
-
-func (f *fakeRules) PutTopicPermission(_ context.Context, p topology.TopicPermission) (bool, error) {
-	replaced := f.remove(p.User, p.Vhost, &p.Exchange)
-	f.topics = append(f.topics, p)
-	return !replaced, nil
-}
-
-func (f *fakeRules) DeleteTopicPermission(_ context.Context, user, vhost string, exchange *string) error {
-	if !f.remove(user, vhost, exchange) {
-		return apitypes.ErrNotFound
-	}
-	return nil
 }
 
 func (f *fakeSource) Browse(context.Context, string, apitypes.QueueName, backlog.Selection, int, int) ([]backlog.Message, backlog.Part, error) {
@@ -164,3 +96,5 @@ func (f *fakeLinks) RestartLink(_ context.Context, id topology.LinkID, user stri
 	f.restarted = append(f.restarted, id.Name+" by "+user)
 	return nil
 }
+
+func (f *fakeSource) PolicyLosses(topology.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }

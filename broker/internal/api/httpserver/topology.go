@@ -1,0 +1,106 @@
+package httpserver
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Topology is the part of a Source that holds users, permissions, vhosts, policies, parameters and limits.
+type Topology interface {
+	// View runs f under a read lock, but does nothing while the broker starts. f must not block or call View.
+	View(f func(*topology.State))
+	// Change returns once every reachable broker has applied the ops. If no majority of the brokers is
+	// up, it blocks until ctx ends, and the ops may still take effect later. If the leader changes, the
+	// results may be lost although the ops were applied.
+	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	// Add is like Change, for ops that create objects. It returns ErrRefused if the topology is full.
+	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	FormatLevel() uint64
+	// AwaitLinkLevel waits briefly until the topology can record owners. It returns the format level.
+	AwaitLinkLevel(ctx context.Context) uint64
+}
+
+// read calls get on the topology. It returns the zero value while the broker starts.
+func read[T any](t Topology, get func(*topology.State) T) (result T) {
+	t.View(func(state *topology.State) { result = get(state) })
+	return result
+}
+
+// withKey returns the object in the list that has the same key as like, or nil.
+func withKey[T topology.Keyed](list []T, like T) *T {
+	if i := slices.IndexFunc(list, func(one T) bool { return one.Key() == like.Key() }); i >= 0 {
+		return &list[i]
+	}
+	return nil
+}
+
+// findUser returns the named user, or nil. The topology never modifies the record.
+func (s *Server) findUser(name string) *topology.User {
+	return read(s.topology, func(state *topology.State) *topology.User { return state.User(name) })
+}
+
+func (s *Server) findVhost(name string) (v topology.Vhost, there bool) {
+	s.topology.View(func(state *topology.State) { v, there = state.Vhost(name) })
+	return v, there
+}
+
+func (s *Server) hasVhost(name string) bool {
+	_, there := s.findVhost(name)
+	return there
+}
+
+// mayEnter reports whether the vhost exists and the user has permissions in it.
+func mayEnter(t Topology, user, vhost string) bool {
+	return read(t, func(state *topology.State) bool { return state.CheckVhost(user, vhost) == nil })
+}
+
+// An edit is one change of the topology. Its first op decides the result.
+type edit struct {
+	ops     []byte
+	creates bool // The ops create an object, so the topology's size limit applies.
+	// missing is the error if an object does not exist. The default is ErrNotFound.
+	missing error
+	// derive tells the result from the topology's state, if the result was lost. It may be nil.
+	derive func(*topology.State) topology.Code
+}
+
+// errLastAdministrator is returned for a change that would leave no administrator who could undo it.
+var errLastAdministrator = fmt.Errorf("%w: this is the last administrator with a password: add another one first", apitypes.ErrRefused)
+
+// submit makes an edit, and returns e.creates.
+func (s *Server) submit(ctx context.Context, e edit) (created bool, err error) {
+	propose := s.topology.Change
+	if e.creates {
+		propose = s.topology.Add
+	}
+	var r topology.OpResult
+	switch results, err := propose(ctx, e.ops); {
+	case err != nil:
+		return false, err
+	case len(results) > 0:
+		r = results[0]
+	case e.derive != nil:
+		r.Code = read(s.topology, e.derive)
+	}
+	switch r.Code {
+	case topology.Missing, topology.NoUser, topology.NoVhost:
+		err = cmp.Or(e.missing, apitypes.ErrNotFound)
+	case topology.Refused:
+		err = errLastAdministrator
+	case topology.Invalid:
+		err = fmt.Errorf("%w: %q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm",
+			apitypes.ErrInvalid, r.Name)
+	}
+	return e.creates, err
+}
+
+// apply makes an edit, and responds as Server.change does.
+func (s *Server) apply(w http.ResponseWriter, r *http.Request, did, name string, e edit) {
+	s.change(w, r, did, name, func(r *http.Request) (bool, error) { return s.submit(r.Context(), e) })
+}

@@ -1,0 +1,101 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	// levelTime is how long a new link waits for the format level at which the topology can record
+	// owners of links. A new cluster reaches that level just after the cluster has become ready.
+	// levelInterval is the polling interval.
+	levelTime     = 2 * time.Second
+	levelInterval = 10 * time.Millisecond
+)
+
+// View implements httpserver.Topology, as do FormatLevel, AwaitLinkLevel, Change and Add.
+func (s *Source) View(f func(*topology.State)) {
+	if s.isOpen.Load() {
+		s.Metadata.View(f)
+	}
+}
+
+// read calls get on the topology and returns the result. It returns the zero value while the broker
+// starts.
+func read[T any](s *Source, get func(*topology.State) T) (result T) {
+	s.View(func(state *topology.State) { result = get(state) })
+	return result
+}
+
+func (s *Source) FormatLevel() uint64 { return s.Metadata.FormatLevel() }
+
+func (s *Source) AwaitLinkLevel(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, levelTime)
+	defer cancel()
+	for {
+		if level := s.Metadata.FormatLevel(); level >= topology.LinkLevel || base.Sleep(ctx, levelInterval) != nil {
+			return level
+		}
+	}
+}
+
+func (s *Source) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	return s.propose(ctx, s.Metadata.Change, ops)
+}
+
+func (s *Source) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	return s.propose(ctx, s.Metadata.Add, ops)
+}
+
+// propose submits ops while the broker serves clients, and words the error for the HTTP API.
+func (s *Source) propose(ctx context.Context, submit func(context.Context, []byte) ([]topology.OpResult, error), ops []byte) (
+	[]topology.OpResult, error,
+) {
+	if err := s.notServing(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.Life.CallContext(ctx)
+	defer cancel()
+	results, err := submit(ctx, ops)
+	var full *amqp.Error
+	switch {
+	case errors.As(err, &full):
+		err = fmt.Errorf("%w: %s", apitypes.ErrRefused, full.Text)
+	case err != nil:
+		err = fmt.Errorf("%w: %w", errNoMajority, cmp.Or(context.Cause(ctx), err))
+	}
+	return results, err
+}
+
+var errNoMajority = errors.New("no majority of the brokers has stored the change yet, and it may take effect later")
+
+// Import implements httpserver.Importer.
+func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error) {
+	if err := s.notServing(); err != nil {
+		return apitypes.Imported{}, err
+	}
+	ctx, cancel := s.Life.CallContext(ctx)
+	defer cancel()
+	if d.HasLinks() {
+		s.AwaitLinkLevel(ctx)
+	}
+	done, err := s.Definitions.Import(ctx, d, definitions.Options{By: by})
+	var full *amqp.Error
+	switch {
+	case errors.Is(err, apitypes.ErrInvalid), errors.Is(err, apitypes.ErrRefused): // These errors are returned unchanged, even after a timeout.
+	case errors.As(err, &full):
+		err = fmt.Errorf("%w: %s", apitypes.ErrRefused, full.Text)
+	case err != nil && ctx.Err() != nil:
+		err = fmt.Errorf("%w: %w", errNoMajority, context.Cause(ctx))
+	}
+	return done, err
+}
