@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -66,28 +67,29 @@ func (p *plan) planUsers(d *File) error {
 	return nil
 }
 
-// ofUser checks that the user and the vhost of a definition exist. It returns a description of the
-// problem, or "" if both exist.
-func (p *plan) ofUser(at Position) string {
-	if p.users[at.Name] == nil {
-		return "no_such_user"
-	}
-	return p.inVhost(at)
-}
-
-func (p *plan) planPermissions(d *File) error {
-	there := topology.ByKey(p.now.Permissions())
-	return each(p, d.Permissions, func(wanted topology.Permission, at Position) string {
-		if problem := p.ofUser(at); problem != "" {
-			return problem
+// planGrants plans permissions of one kind, and returns those that are new or changed.
+func planGrants[T interface {
+	comparable
+	topology.Keyed
+}](p *plan, defined []Defined[T], existing []T, check func(*T) string) (changed []T, err error) {
+	there := topology.ByKey(existing)
+	err = each(p, defined, func(wanted T, at Position) string {
+		if p.users[at.Name] == nil {
+			return "no_such_user"
 		}
-		if problem := topology.CheckPermission(&wanted); problem != "" {
+		if problem := cmp.Or(p.inVhost(at), check(&wanted)); problem != "" {
 			return problem
 		}
 		if !p.keep(there[wanted.Key()] == wanted) {
 			there[wanted.Key()] = wanted // The last duplicate wins.
-			p.permissions = append(p.permissions, wanted)
+			changed = append(changed, wanted)
 		}
 		return ""
 	})
+	return changed, err
+}
+
+func (p *plan) planPermissions(d *File) (err error) {
+	p.permissions, err = planGrants(p, d.Permissions, p.now.Permissions(), topology.CheckPermission)
+	return err
 }

@@ -66,27 +66,15 @@ func (l Limits) AppendOps(b []byte) []byte {
 	return b
 }
 
-func (p *plan) planRules(d *File) error {
+func (p *plan) planRules(d *File) (err error) {
 	if err := each(p, d.Limits, p.planLimits); err != nil {
 		return err
 	}
 	if err := p.planParameters(d); err != nil {
 		return err
 	}
-	there := topology.ByKey(p.now.TopicPermissions())
-	return each(p, d.TopicPermissions, func(wanted topology.TopicPermission, at Position) string {
-		if problem := p.ofUser(at); problem != "" {
-			return problem
-		}
-		if problem := topology.CheckTopicPermission(&wanted); problem != "" {
-			return problem
-		}
-		if !p.keep(there[wanted.Key()] == wanted) {
-			there[wanted.Key()] = wanted
-			p.rules.topics = append(p.rules.topics, wanted)
-		}
-		return ""
-	})
+	p.rules.topics, err = planGrants(p, d.TopicPermissions, p.now.TopicPermissions(), topology.CheckTopicPermission)
+	return err
 }
 
 func (p *plan) planLimits(l Limits, at Position) string {
