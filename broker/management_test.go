@@ -138,7 +138,7 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	imported := make(chan struct{})
 	go func() {
 		defer close(imported)
-		done, err := httpserver.Importer(at.Source()).Import(t.Context(), d, "guest")
+		done, err := at.Source().Import(t.Context(), d, "guest")
 		t.Logf("the import created %d objects (error: %v)", done.Made, err)
 	}()
 	<-time.After(20 * time.Millisecond)

@@ -31,19 +31,15 @@ const retryAdvice = "Fix the cause of the dead letters, then retry them on the p
 
 // attention responds with everything that needs attention, in one vhost or in all that the user may see.
 func (s *Server) attention(w http.ResponseWriter, r *http.Request, args []string) {
-	viewer := viewerOf(r)
-	in := viewer.mayAccess
-	if len(args) > 0 {
-		if !s.checkVhost(w, r, args[0]) {
-			return
-		}
-		in = func(vhost string) bool { return vhost == args[0] }
+	if !s.checkPath(w, r, args) {
+		return
 	}
+	in := shownVhosts(r, args)
 	shown := make(map[string]bool) // Permissions are checked here, so that no lock is held meanwhile.
 	for _, v := range read(s.topology, (*topology.State).Vhosts) {
 		shown[v.Name] = in(v.Name)
 	}
-	writeJSON(w, s.rates.attention(shown).shownTo(viewer))
+	writeJSON(w, s.rates.attention(shown).shownTo(viewerOf(r)))
 }
 
 // findings collects cases by reason. It has the order of advice.

@@ -3,7 +3,6 @@ package httpserver
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"time"
@@ -37,7 +36,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 func addMirrors(groups []apitypes.ClusterGroup, others []reply) {
 	for _, a := range others {
 		var there apitypes.Cluster
-		if a.status != http.StatusOK || json.Unmarshal(a.body, &there) != nil {
+		if !a.decode(&there) {
 			continue
 		}
 		for _, theirs := range there.Groups {

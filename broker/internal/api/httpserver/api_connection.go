@@ -21,18 +21,12 @@ func (s *Server) sortedConnections(wanted func(*apitypes.Connection) bool) []api
 	return list
 }
 
-func (s *Server) connections(w http.ResponseWriter, r *http.Request, _ []string) {
-	viewer := viewerOf(r)
-	list := s.sortedConnections(func(c *apitypes.Connection) bool { return viewer.owns(c.User) })
-	writeAll(s, w, r, list, connectionName, s.connectionView, "name")
-}
-
-func (s *Server) vhostConnections(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkVhost(w, r, args[0]) {
+func (s *Server) connections(w http.ResponseWriter, r *http.Request, args []string) {
+	if !s.checkPath(w, r, args) {
 		return
 	}
 	viewer := viewerOf(r)
-	list := s.sortedConnections(func(c *apitypes.Connection) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
+	list := s.sortedConnections(func(c *apitypes.Connection) bool { return inPath(args, c.Vhost) && viewer.owns(c.User) })
 	writeAll(s, w, r, list, connectionName, s.connectionView, "name")
 }
 
@@ -110,22 +104,15 @@ func (s *Server) sortedChannels(wanted func(*apitypes.Channel) bool) []apitypes.
 	return list
 }
 
-var channelOrder = []string{"connection_details.name", "number", "name"}
-
 func channelName(c *apitypes.Channel) string { return c.Name }
 
-func (s *Server) channels(w http.ResponseWriter, r *http.Request, _ []string) {
-	viewer := viewerOf(r)
-	writeAll(s, w, r, s.sortedChannels(func(c *apitypes.Channel) bool { return viewer.owns(c.User) }), channelName, s.channelView, channelOrder...)
-}
-
-func (s *Server) vhostChannels(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkVhost(w, r, args[0]) {
+func (s *Server) channels(w http.ResponseWriter, r *http.Request, args []string) {
+	if !s.checkPath(w, r, args) {
 		return
 	}
 	viewer := viewerOf(r)
-	list := s.sortedChannels(func(c *apitypes.Channel) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
-	writeAll(s, w, r, list, channelName, s.channelView, channelOrder...)
+	list := s.sortedChannels(func(c *apitypes.Channel) bool { return inPath(args, c.Vhost) && viewer.owns(c.User) })
+	writeAll(s, w, r, list, channelName, s.channelView, "connection_details.name", "number", "name")
 }
 
 func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args []string) {

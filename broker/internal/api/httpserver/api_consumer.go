@@ -8,22 +8,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-func (s *Server) consumers(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writeConsumers(w, r, func(*apitypes.Consumer) bool { return true })
-}
-
-// consumersOf lists a vhost's consumers. As in RabbitMQ, users need no permissions in the vhost to
-// see their own consumers.
-func (s *Server) consumersOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if checkFound(w, s.hasVhost(args[0])) {
-		s.writeConsumers(w, r, func(c *apitypes.Consumer) bool { return c.Queue.Vhost == args[0] })
+// consumers lists the consumers of all vhosts, or of one. Users without the monitoring right see only
+// their own. As in RabbitMQ, they need no permissions in the vhost for that.
+func (s *Server) consumers(w http.ResponseWriter, r *http.Request, args []string) {
+	if !checkFound(w, len(args) == 0 || s.hasVhost(args[0])) {
+		return
 	}
-}
-
-// writeConsumers lists consumers. Users without the monitoring right see only their own.
-func (s *Server) writeConsumers(w http.ResponseWriter, r *http.Request, wanted func(*apitypes.Consumer) bool) {
 	viewer := viewerOf(r)
-	list := filter(s.config.Source.Consumers(), func(c *apitypes.Consumer) bool { return viewer.owns(c.Channel.User) && wanted(c) })
+	list := filter(s.config.Source.Consumers(), func(c *apitypes.Consumer) bool {
+		return viewer.owns(c.Channel.User) && inPath(args, c.Queue.Vhost)
+	})
 	slices.SortFunc(list, func(a, b apitypes.Consumer) int {
 		return cmp.Or(a.Queue.Compare(b.Queue), cmp.Compare(a.Channel.Name, b.Channel.Name), cmp.Compare(a.Tag, b.Tag))
 	})

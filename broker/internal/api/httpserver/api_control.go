@@ -39,11 +39,7 @@ func (s *Server) clients(w http.ResponseWriter, _ *http.Request, _ []string) {
 
 func (s *Server) putSettings(w http.ResponseWriter, r *http.Request, _ []string) {
 	var to apitypes.Settings
-	if !decode(w, r, &to) {
-		return
-	}
-	if problem := settingsProblem(&to); problem != "" {
-		badRequest(w, problem)
+	if !decode(w, r, &to) || !checkValid(w, settingsProblem(&to)) {
 		return
 	}
 	s.change(w, r, "broker settings changed over http", string(marshal(to)), func(r *http.Request) (bool, error) {

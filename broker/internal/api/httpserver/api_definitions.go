@@ -92,13 +92,13 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 		Queues: []queueDefinition{}, Exchanges: []exchangeDefinition{}, Bindings: []bindingDefinition{},
 		Policies: []policyDefinition{}, Parameters: []apitypes.Parameter{},
 	}
-	in := func(vhost string) bool { return true }
+	if !s.checkPath(w, r, args) {
+		return
+	}
+	in := func(vhost string) bool { return inPath(args, vhost) }
 	named := func(vhost string) string { return vhost }
 	if len(args) > 0 {
-		if !s.checkVhost(w, r, args[0]) {
-			return
-		}
-		in, named = func(vhost string) bool { return vhost == args[0] }, func(string) string { return "" }
+		named = func(string) string { return "" }
 	} else {
 		s.exportAccess(&d)
 	}

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"bytes"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,10 +21,11 @@ func (s *Server) sortedExchanges(wanted func(*apitypes.Exchange) bool) []apitype
 	return list
 }
 
-func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
-	mayAccess := viewerOf(r).cachedMayAccess()
-	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return mayAccess(e.Vhost) })
-	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
+func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, args []string) {
+	if in := shownVhosts(r, args); s.checkPath(w, r, args) {
+		list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return in(e.Vhost) })
+		writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
+	}
 }
 
 // exchangeViewer returns a function that builds an exchange's view, including the counters of all
@@ -40,14 +40,11 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ap
 	replies := s.askOthers(w, r, path)
 	silent := silentOf(replies) != nil
 	for _, a := range replies {
-		if a.status != http.StatusOK {
-			continue
-		}
 		var list []apitypes.Exchange
 		if bytes.HasPrefix(a.body, []byte("{")) {
 			a.body = slices.Concat([]byte("["), a.body, []byte("]"))
 		}
-		if json.Unmarshal(a.body, &list) != nil {
+		if !a.decode(&list) {
 			continue
 		}
 		for i := range list {
@@ -70,14 +67,6 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ap
 		}
 		return v
 	}
-}
-
-func (s *Server) exchangesOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkVhost(w, r, args[0]) {
-		return
-	}
-	list := s.sortedExchanges(func(e *apitypes.Exchange) bool { return e.Vhost == args[0] })
-	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
 // exchangeIn converts a path segment to an exchange name.
@@ -111,10 +100,7 @@ func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []st
 		return apitypes.Exchange{}, false
 	}
 	e, ok := s.findExchange(args[0], args[1])
-	if !ok {
-		notFound(w)
-	}
-	return e, ok
+	return e, checkFound(w, ok)
 }
 
 // exchangeBindings lists the bindings from or to an exchange. The path's last segment selects the
@@ -131,14 +117,9 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 	}
 }
 
-func (s *Server) bindings(w http.ResponseWriter, r *http.Request, _ []string) {
-	mayAccess := viewerOf(r).cachedMayAccess()
-	writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return mayAccess(b.Vhost) }))
-}
-
-func (s *Server) bindingsOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.checkVhost(w, r, args[0]) {
-		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return b.Vhost == args[0] }))
+func (s *Server) bindings(w http.ResponseWriter, r *http.Request, args []string) {
+	if in := shownVhosts(r, args); s.checkPath(w, r, args) {
+		writeBindings(w, r, s.bindingsWhere(func(b *apitypes.Binding) bool { return in(b.Vhost) }))
 	}
 }
 

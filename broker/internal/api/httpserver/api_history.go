@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -18,7 +17,7 @@ const maxHistoryAge = 24 * 60 * 60
 
 // history responds with the cluster's backlog and rates, in one vhost or in all that the user may see.
 func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+	if !s.checkPath(w, r, args) {
 		return
 	}
 	wanted, err := historyWindow(r)
@@ -41,7 +40,7 @@ func (s *Server) history(w http.ResponseWriter, r *http.Request, args []string) 
 		query := url.Values{"age": {r.URL.Query().Get("age")}, "incr": {r.URL.Query().Get("incr")}} // The merge needs all columns.
 		for _, a := range s.askOthers(w, r, pathOf(r)+"?"+query.Encode()) {
 			var other apitypes.History
-			if a.status == http.StatusOK && json.Unmarshal(a.body, &other) == nil {
+			if a.decode(&other) {
 				prependHistory(&v, &other)
 			}
 		}

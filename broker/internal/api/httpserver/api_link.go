@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"cmp"
-	"encoding/json"
 	"net/http"
 	"slices"
 
@@ -46,13 +45,13 @@ func linkName(l *apitypes.Link) string { return l.Name }
 // its first element selects a vhost. For a bad vhost, gatherLinks writes the error response and
 // returns false.
 func (s *Server) gatherLinks(w http.ResponseWriter, r *http.Request, args []string) ([]apitypes.Link, bool) {
-	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+	if !s.checkPath(w, r, args) {
 		return nil, false
 	}
 	v := viewerOf(r)
-	mayAccess, seesAll := v.cachedMayAccess(), v.has(monitoring) || v.has(policymaking)
+	in, seesAll := shownVhosts(r, args), v.has(monitoring) || v.has(policymaking)
 	visible := func(l *apitypes.Link) bool {
-		return (len(args) == 0 || l.Vhost == args[0]) && mayAccess(l.Vhost) && (seesAll || l.Owner == v.owner() || l.Kind == apitypes.LinkMove)
+		return in(l.Vhost) && (seesAll || l.Owner == v.owner() || l.Kind == apitypes.LinkMove)
 	}
 	var list []apitypes.Link
 	if ownOnly(r) {
@@ -81,7 +80,7 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []a
 	add(s.self(), s.config.Source.RunningLinks())
 	for _, a := range s.ask(w, r, inquiry{path: "links", to: asked}) {
 		var statuses []apitypes.Link
-		if a.status == http.StatusOK && json.Unmarshal(a.body, &statuses) == nil {
+		if a.decode(&statuses) {
 			add(a.broker, statuses)
 		}
 	}
@@ -100,7 +99,7 @@ func (s *Server) addStatuses(w http.ResponseWriter, r *http.Request, planned []a
 
 func (s *Server) links(w http.ResponseWriter, r *http.Request, args []string) {
 	if list, ok := s.gatherLinks(w, r, args); ok {
-		writeList(w, r, list, linkName, func(l *apitypes.Link) *apitypes.Link { return l })
+		writeList(w, r, list, linkName, itself)
 	}
 }
 

@@ -54,7 +54,7 @@ func (s *Server) migration(w http.ResponseWriter, r *http.Request, _ []string) {
 	if status.Node != "" && status.Node != s.self() {
 		for _, a := range s.ask(w, r, inquiry{path: "migration", to: []string{status.Node}}) {
 			var live apitypes.Migration
-			if a.status == http.StatusOK && json.Unmarshal(a.body, &live) == nil {
+			if a.decode(&live) {
 				status = live
 			} else if a.status != http.StatusNotFound {
 				status.Problem = "the migration's broker " + status.Node + " does not answer: another broker takes over if that lasts"
@@ -72,11 +72,7 @@ func (s *Server) lookAtOldBroker(w http.ResponseWriter, r *http.Request, _ []str
 	ctx, cancel := context.WithTimeout(r.Context(), oldBrokerTime)
 	defer cancel()
 	report, err := s.config.Migrations.LookAtOldBroker(ctx, viewerOf(r).owner(), source)
-	if err != nil {
-		writeFailure(w, err)
-		return
-	}
-	writeJSON(w, report)
+	writeResult(w, err, report)
 }
 
 func (s *Server) startMigration(w http.ResponseWriter, r *http.Request, _ []string) {

@@ -30,41 +30,36 @@ func parseMove(m *apitypes.MoveRequest, user string, args []string) (move backlo
 	return move, nil
 }
 
-// moveMessages moves messages to another queue.
-func (s *Server) moveMessages(w http.ResponseWriter, r *http.Request, args []string) {
-	s.serveMove(w, r, args, true)
-}
-
-// retryMessages moves messages back to the queues that dead-lettered them.
-func (s *Server) retryMessages(w http.ResponseWriter, r *http.Request, args []string) {
-	s.serveMove(w, r, args, false)
-}
-
-func (s *Server) serveMove(w http.ResponseWriter, r *http.Request, args []string, needsTarget bool) {
-	var body apitypes.MoveRequest
-	if !decode(w, r, &body) {
-		return
+// moveMessages returns the handler that moves messages to another queue, or, without needsTarget, the
+// one that moves them back to the queues that dead-lettered them.
+func (s *Server) moveMessages(needsTarget bool) handler {
+	return func(w http.ResponseWriter, r *http.Request, args []string) {
+		var body apitypes.MoveRequest
+		if !decode(w, r, &body) {
+			return
+		}
+		move, err := parseMove(&body, viewerOf(r).name, args)
+		if err == nil && needsTarget && move.To == "" {
+			err = fmt.Errorf("to: want the name of a queue")
+		}
+		if err != nil {
+			badRequest(w, err.Error())
+			return
+		}
+		if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
+			return
+		}
+		done, err := s.config.Source.MoveMessages(r.Context(), move)
+		if err != nil {
+			writeFailure(w, err)
+			return
+		}
+		if done.Moved > 0 {
+			s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", move.User)
+		}
+		writeJSON(w, apitypes.Moved{
+			Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked,
+			Next: idText("", done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
+		})
 	}
-	move, err := parseMove(&body, viewerOf(r).name, args)
-	if err == nil && needsTarget && move.To == "" {
-		err = fmt.Errorf("to: want the name of a queue")
-	}
-	if err != nil {
-		badRequest(w, err.Error())
-		return
-	}
-	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
-		return
-	}
-	done, err := s.config.Source.MoveMessages(r.Context(), move)
-	if err != nil {
-		writeFailure(w, err)
-		return
-	}
-	if done.Moved > 0 {
-		s.config.Logger.Info("messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved, "by", move.User)
-	}
-	writeJSON(w, apitypes.Moved{
-		Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked, Next: idText("", done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
-	})
 }

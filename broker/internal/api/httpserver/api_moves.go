@@ -19,7 +19,7 @@ const maxMatch = 4096
 // visibleMoves returns the moves that the viewer may see, in one vhost if args names a vhost. It
 // returns false if it has written an error response.
 func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []string, fresh bool) ([]apitypes.Move, bool) {
-	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
+	if !s.checkPath(w, r, args) {
 		return nil, false
 	}
 	user := viewerOf(r).name
@@ -33,14 +33,14 @@ func (s *Server) visibleMoves(w http.ResponseWriter, r *http.Request, args []str
 		writeFailure(w, err)
 		return nil, false
 	}
-	return filter(moves, func(m *apitypes.Move) bool { return len(args) == 0 || m.Vhost == args[0] }), true
+	return filter(moves, func(m *apitypes.Move) bool { return inPath(args, m.Vhost) }), true
 }
 
 func (s *Server) moves(w http.ResponseWriter, r *http.Request, args []string) {
 	if moves, ok := s.visibleMoves(w, r, args, false); ok {
 		queue := r.URL.Query().Get("queue")
 		moves = filter(moves, func(m *apitypes.Move) bool { return queue == "" || m.Queue == queue })
-		writeList(w, r, moves, func(m *apitypes.Move) string { return m.Name }, func(m *apitypes.Move) apitypes.Move { return *m })
+		writeList(w, r, moves, func(m *apitypes.Move) string { return m.Name }, itself)
 	}
 }
 

@@ -82,7 +82,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *apitypes.O
 	path, asked := "overview?"+windowsQuery(r), time.Now()
 	for _, a := range s.askOthers(w, r, path) {
 		var other apitypes.Overview
-		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
+		if !a.decode(&other) {
 			v.ForgetRates() // That broker is up but gave no usable reply. Its clients may be busy, so the rates are unknown.
 			continue
 		}

@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"encoding/json"
 	"net"
 	"net/http"
 
@@ -28,7 +27,7 @@ func (s *Server) pages(w http.ResponseWriter, r *http.Request, _ []string) {
 	// Brokers of release 0.2.0 lack this route. Their overview has the listeners, but only for monitoring users.
 	for _, a := range s.askOthers(w, s.withOperator(r), "overview?columns=listeners") {
 		var other struct{ Listeners []apitypes.Listener }
-		if a.status == http.StatusOK && json.Unmarshal(a.body, &other) == nil {
+		if a.decode(&other) {
 			listeners[a.broker] = webListeners(other.Listeners)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -16,16 +17,10 @@ import (
 func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 	with := func(h func(http.ResponseWriter, *http.Request, policyPath)) handler {
 		return func(w http.ResponseWriter, r *http.Request, args []string) {
-			at := policyPath{operator: operator}
-			if len(args) > 0 {
-				if at.vhost = args[0]; !s.checkVhost(w, r, at.vhost) {
-					return
-				}
+			if s.checkPath(w, r, args) {
+				path := slices.Concat(args, []string{"", ""})
+				h(w, r, policyPath{operator, path[0], path[1]})
 			}
-			if len(args) > 1 {
-				at.name = args[1]
-			}
-			h(w, r, at)
 		}
 	}
 	list := onGet(with(s.policies))

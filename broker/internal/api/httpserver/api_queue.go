@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"encoding/json"
 	"net/http"
 	"slices"
 
@@ -12,18 +11,9 @@ func queueName(q *apitypes.Queue) string { return q.Name }
 
 func compareQueues(a, b apitypes.Queue) int { return a.Key().Compare(b.Key()) }
 
-func (s *Server) queues(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writeQueues(w, r, viewerOf(r).cachedMayAccess())
-}
-
-func (s *Server) queuesOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.checkVhost(w, r, args[0]) {
-		s.writeQueues(w, r, func(vhost string) bool { return vhost == args[0] })
-	}
-}
-
-func (s *Server) writeQueues(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) {
-	if s.writeQueuePage(w, r, in) {
+func (s *Server) queues(w http.ResponseWriter, r *http.Request, args []string) {
+	in := shownVhosts(r, args)
+	if !s.checkPath(w, r, args) || s.writeQueuePage(w, r, in) {
 		return
 	}
 	list := filter(s.config.Source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
@@ -64,7 +54,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 	if q.Consumers > len(list) || q.Unacked > 0 {
 		for _, a := range s.askOthers(w, r, pathOf(r)) {
 			var there apitypes.Queue
-			if a.status == http.StatusOK && json.Unmarshal(a.body, &there) == nil && there.Details != nil {
+			if a.decode(&there) && there.Details != nil {
 				list = append(list, *there.Details...)
 				if there.Holders != nil {
 					holders = append(holders, *there.Holders...)
@@ -85,8 +75,7 @@ func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []str
 		return
 	}
 	q, _, err := s.config.Source.Queue(args[0], args[1])
-	if err != nil {
-		notFound(w)
+	if !checkFound(w, err == nil) {
 		return
 	}
 	members := []object{}

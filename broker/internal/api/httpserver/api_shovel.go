@@ -45,14 +45,9 @@ func isShovel(name string) func(*apitypes.Link) bool {
 
 func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
 	list, ok := s.gatherLinks(w, r, args)
-	if !ok {
-		return
+	if list = filter(list, isShovel(args[1])); ok && checkFound(w, len(list) > 0) {
+		writeObject(w, r, newShovelView(&list[0]))
 	}
-	if list = filter(list, isShovel(args[1])); len(list) == 0 {
-		notFound(w)
-		return
-	}
-	writeObject(w, r, newShovelView(&list[0]))
 }
 
 func (s *Server) restartShovel(w http.ResponseWriter, r *http.Request, args []string) {

@@ -87,6 +87,20 @@ func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string)
 	return true
 }
 
+// checkPath is like checkVhost, for a list whose path may begin with a vhost.
+func (s *Server) checkPath(w http.ResponseWriter, r *http.Request, args []string) bool {
+	return len(args) == 0 || s.checkVhost(w, r, args[0])
+}
+
+// inPath reports whether such a path selects the vhost. A path without a vhost selects all.
+func inPath(args []string, vhost string) bool { return len(args) == 0 || args[0] == vhost }
+
+// shownVhosts returns a function that reports whether the path selects a vhost, and the viewer may access it.
+func shownVhosts(r *http.Request, args []string) func(vhost string) bool {
+	mayAccess := viewerOf(r).cachedMayAccess()
+	return func(vhost string) bool { return inPath(args, vhost) && mayAccess(vhost) }
+}
+
 // vhostRequest is the body of PUT /api/vhosts/NAME.
 type vhostRequest struct {
 	Description string  `json:"description"`

@@ -2,7 +2,6 @@ package httpserver
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
@@ -75,7 +74,7 @@ func (c *clientReports) collect(ctx context.Context, now time.Time) clientNews {
 	reports := map[string]*clientReport{"": c.own()}
 	for _, a := range c.others.askAll(ctx, c.source, question{Method: http.MethodGet}, inquiry{path: reportPath, to: c.source.Others()}) {
 		var report clientReport
-		if a.status == http.StatusOK && json.Unmarshal(a.body, &report) == nil {
+		if a.decode(&report) {
 			reports[a.broker] = &report
 		} else { // Release 0.2.0 responds with 404.
 			news.uncounted = append(news.uncounted, a.broker)

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -60,28 +58,6 @@ func (f *fakeOthers) Ask(_ context.Context, broker string, question []byte) ([]b
 	return f.others[broker].Answer(question), nil
 }
 
-func (f *fakeSource) Browse(context.Context, string, apitypes.QueueName, backlog.Selection, int, int) ([]backlog.Message, backlog.Part, error) {
-	return nil, backlog.Part{}, f.changeError
-}
-
-func (f *fakeSource) EndDelays(context.Context, string, apitypes.QueueName, bool, *apitypes.DelayedRequest) (apitypes.DelaysEnded, error) {
-	return apitypes.DelaysEnded{}, f.changeError
-}
-
-func (f *fakeSource) StartMove(_ context.Context, name string, m backlog.Move) (apitypes.Move, error) {
-	return apitypes.Move{Name: name}, f.change(fmt.Sprintf("start move %+v", m))
-}
-
-func (f *fakeSource) Moves(context.Context, string, bool) ([]apitypes.Move, error) { return nil, nil }
-
-func (f *fakeSource) StopMove(_ context.Context, _, name, _ string) (apitypes.Move, error) {
-	return apitypes.Move{Name: name}, f.change("stop move " + name)
-}
-
-func (f *fakeSource) MoveMessages(_ context.Context, m backlog.Move) (backlog.Moved, error) {
-	return backlog.Moved{Moved: 1}, f.change(fmt.Sprintf("move %+v", m))
-}
-
 // fakeLinks holds the links that the topology plans, and those that the broker runs.
 type fakeLinks struct {
 	planned, running []apitypes.Link
@@ -98,3 +74,5 @@ func (f *fakeLinks) RestartLink(_ context.Context, id topology.LinkID, user stri
 }
 
 func (f *fakeSource) PolicyLosses(topology.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }
+
+func (f *fakeSource) Route(string, string, string, map[string]any) ([]string, error) { return nil, nil }

@@ -37,6 +37,7 @@ type fakeSource struct {
 	changed        []string // the requested changes, with their arguments
 	changeError    error
 	transferError  error
+	Messages       // nil, because no test of this package reaches its methods
 	localTopology
 	fakeLinks
 	fakeBackups
@@ -53,13 +54,11 @@ type fakeSource struct {
 	closed         map[string]string // connection name to reason
 }
 
-func (f *fakeSource) Healthy() error      { return f.healthy }
-func (f *fakeSource) Ready() error        { return f.ready }
-func (f *fakeSource) Node() apitypes.Node { return f.node }
-func (f *fakeSource) Log() apitypes.Log   { return f.log }
-func (f *fakeSource) Groups() []apitypes.ClusterGroup {
-	return append([]apitypes.ClusterGroup(nil), f.groups...)
-}
+func (f *fakeSource) Healthy() error                  { return f.healthy }
+func (f *fakeSource) Ready() error                    { return f.ready }
+func (f *fakeSource) Node() apitypes.Node             { return f.node }
+func (f *fakeSource) Log() apitypes.Log               { return f.log }
+func (f *fakeSource) Groups() []apitypes.ClusterGroup { return slices.Clone(f.groups) }
 func (f *fakeSource) Cluster() apitypes.Cluster {
 	c := f.cluster
 	c.Brokers, c.Promotions = slices.Clone(c.Brokers), slices.Clone(c.Promotions)
@@ -98,23 +97,14 @@ func (f *fakeSource) Connect(net.Addr, string) (net.Conn, error) {
 	return nil, errors.New("no AMQP here")
 }
 
-func (f *fakeSource) Exchanges() []apitypes.Exchange {
-	return append([]apitypes.Exchange(nil), f.exchangeList...)
-}
-func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) ([]string, error) {
-	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}, nil
-}
-func (f *fakeSource) Bindings() []apitypes.Binding {
-	return append([]apitypes.Binding(nil), f.bindingList...)
-}
+func (f *fakeSource) Exchanges() []apitypes.Exchange { return slices.Clone(f.exchangeList) }
+func (f *fakeSource) Bindings() []apitypes.Binding   { return slices.Clone(f.bindingList) }
 func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding {
 	return filter(f.Bindings(), func(b *apitypes.Binding) bool {
 		return b.Vhost == vhost && b.Destination == destination && b.ToExchange() == toExchange
 	})
 }
-func (f *fakeSource) Channels() []apitypes.Channel {
-	return append([]apitypes.Channel(nil), f.channelList...)
-}
+func (f *fakeSource) Channels() []apitypes.Channel   { return slices.Clone(f.channelList) }
 func (f *fakeSource) Consumers() []apitypes.Consumer { return slices.Clone(f.consumers) }
 
 func (f *fakeSource) Totals([]apitypes.Queue) figures.Totals {
@@ -136,9 +126,7 @@ func (f *fakeSource) Queues() []apitypes.Queue {
 	return append([]apitypes.Queue(nil), f.queueList...)
 }
 
-func (f *fakeSource) Connections() []apitypes.Connection {
-	return append([]apitypes.Connection(nil), f.connectionList...)
-}
+func (f *fakeSource) Connections() []apitypes.Connection { return slices.Clone(f.connectionList) }
 
 func (f *fakeSource) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {
 	for _, q := range f.Queues() {

@@ -120,8 +120,7 @@ const (
 // whether it wrote a response. It returns false if this broker must handle the request itself.
 func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
 	q, _, err := s.config.Source.Queue(args[0], args[1])
-	if err != nil {
-		notFound(w)
+	if !checkFound(w, err == nil) {
 		return true
 	}
 	if q.Node == s.self() || ownOnly(r) {

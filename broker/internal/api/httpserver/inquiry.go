@@ -89,6 +89,11 @@ type reply struct {
 	body   []byte
 }
 
+// decode reports whether the broker answered with 200, and with JSON that fits the argument.
+func (a reply) decode(into any) bool {
+	return a.status == http.StatusOK && json.Unmarshal(a.body, into) == nil
+}
+
 func silentOf(replies []reply) (brokers []string) {
 	for _, a := range replies {
 		if a.status == 0 {

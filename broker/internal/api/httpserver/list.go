@@ -46,13 +46,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	if !ok {
 		return
 	}
-	columns, shouldAbort := columnsOf(r), abortCheck(r)
-	show := func(items []T) any {
-		if columns == nil {
-			return views(items, view)
-		}
-		return views(items, func(item *T) narrowed { return narrowed{view(item), columns} })
-	}
+	shouldAbort := abortCheck(r)
 	// arrange puts items[first:last] into the requested order.
 	arrange := func(items []T, first, last int) bool {
 		switch {
@@ -71,7 +65,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 			tooSlow(w)
 			return
 		}
-		writeJSON(w, show(items))
+		writeJSON(w, narrowedViews(r, items, view))
 		return
 	}
 	wanted, ok := pageOf(w, r)
@@ -96,7 +90,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 		tooSlow(w)
 		return
 	}
-	wanted.write(w, show(filtered[first:last]), last-first, len(filtered), len(items))
+	wanted.write(w, narrowedViews(r, filtered[first:last], view), last-first, len(filtered), len(items))
 }
 
 // abortCheck returns a function that reports whether the caller should give up at item i. The caller
@@ -160,6 +154,14 @@ func views[T, V any](items []T, view func(*T) V) []V {
 		out[i] = view(&items[i])
 	}
 	return out
+}
+
+// narrowedViews is like views, but keeps only the fields that ?columns selects.
+func narrowedViews[T, V any](r *http.Request, items []T, view func(*T) V) any {
+	if columns := columnsOf(r); columns != nil {
+		return views(items, func(item *T) narrowed { return narrowed{view(item), columns} })
+	}
+	return views(items, view)
 }
 
 // filter keeps the items for which the callback returns true. It works in place.

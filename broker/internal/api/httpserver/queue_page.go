@@ -70,14 +70,8 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	if by.reverse {
 		slices.Reverse(filtered)
 	}
-	columns := columnsOf(r)
-	items := views(s.config.Source.Describe(filtered[first:last]), func(q *apitypes.Queue) any {
-		if columns != nil {
-			return narrowed{view(q), columns}
-		}
-		return view(q)
-	})
-	wanted.write(w, items, len(items), len(filtered), all)
+	items := s.config.Source.Describe(filtered[first:last])
+	wanted.write(w, narrowedViews(r, items, view), len(items), len(filtered), all)
 	return true
 }
 

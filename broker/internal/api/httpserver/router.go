@@ -64,8 +64,8 @@ func (s *Server) messageRoutes(withLimits bool) []route {
 	}
 	return []route{
 		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
-		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.retryMessages)},
-		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages)},
+		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
+		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
 		{"queues/*/*/delayed", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browseDelayed)},
 		{"queues/*/*/delayed/cancel", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(true))},
 		{"queues/*/*/delayed/release", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(false))},
@@ -136,10 +136,10 @@ func (s *Server) resources() []route {
 		{"channels", managing, onGet(s.channels)},
 		{"channels/*", managing, onGet(s.channel)},
 		{"consumers", managing, onGet(s.consumers)},
-		{"consumers/*", managing, onGet(s.consumersOf)},
+		{"consumers/*", managing, onGet(s.consumers)},
 		{"queues", managing, onGet(s.queues)},
 		{"queues/detailed", managing, onGet(s.queues)}, // The plain list already has all details.
-		{"queues/*", managing, onGet(s.queuesOf)},
+		{"queues/*", managing, onGet(s.queues)},
 		{"queues/*/*", managing, managed(s.queue, s.putQueue, s.deleteQueue)},
 		{"queues/*/*/actions", administrating, onPost(s.queueAction)},
 		{"queues/quorum/*/*/status", managing, onGet(s.queueMembers)},
@@ -147,14 +147,14 @@ func (s *Server) resources() []route {
 		{"queues/*/*/get", managing, onPost(s.limiters.gets.limitAPI(s.get))},
 		{"queues/*/*/bindings", managing, onGet(s.queueBindings)},
 		{"exchanges", managing, onGet(s.exchanges)},
-		{"exchanges/*", managing, onGet(s.exchangesOf)},
+		{"exchanges/*", managing, onGet(s.exchanges)},
 		{"exchanges/*/*", managing, managed(s.exchange, s.putExchange, s.deleteExchange)},
 		{"exchanges/*/*/publish", managing, onPost(s.limiters.publishes.limitAPI(s.publish))},
 		{"exchanges/*/*/route", managing, onPost(s.route)},
 		{"exchanges/*/*/bindings/source", managing, onGet(s.exchangeBindings)},
 		{"exchanges/*/*/bindings/destination", managing, onGet(s.exchangeBindings)},
 		{"bindings", managing, onGet(s.bindings)},
-		{"bindings/*", managing, onGet(s.bindingsOf)},
+		{"bindings/*", managing, onGet(s.bindings)},
 	}
 }
 
@@ -177,8 +177,8 @@ func (s *Server) vhostRoutes() []route {
 			http.MethodDelete: s.setProtection("vhost protection removed over http", ""),
 		}},
 		{"vhosts/*/start/*", administrating, onPost(s.nothingToDo)},
-		{"vhosts/*/connections", managing, onGet(s.vhostConnections)},
-		{"vhosts/*/channels", managing, onGet(s.vhostChannels)},
+		{"vhosts/*/connections", managing, onGet(s.connections)},
+		{"vhosts/*/channels", managing, onGet(s.channels)},
 	}
 }
 

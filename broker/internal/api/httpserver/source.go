@@ -36,6 +36,9 @@ type Authenticator interface {
 // inside their items. The errors named below are in package apitypes.
 type Source interface {
 	metrics.Source
+	Topology
+	Messages
+	Others
 
 	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
 	// as a failed disk write, so that a supervisor restarts the broker.
@@ -72,12 +75,6 @@ type Source interface {
 	// much rebalancing is left. It asks the groups' leaders.
 	ClusterWithShares() apitypes.Cluster
 
-	Topology
-	Links
-	Importer
-	Backups
-	Others
-	Messages
 	Queues() []apitypes.Queue // in any order
 	// Describe returns the named queues in the order of the names. It omits deleted queues.
 	Describe([]apitypes.QueueName) []apitypes.Queue
@@ -105,30 +102,13 @@ type Source interface {
 	// ClientCases returns the cases among this broker's clients that need attention. It is called once
 	// in each round of sampling.
 	ClientCases(now time.Time) apitypes.ClientCases
-}
 
-// Links is the part of a Source that knows shovels, federation links and moves.
-type Links interface {
-	// PlannedLinks returns all links of the cluster with their brokers, as the topology knows them.
-	PlannedLinks() []apitypes.Link
-	// RunningLinks returns the statuses of the links that are assigned to this broker.
-	RunningLinks() []apitypes.Link
-	// RestartLink restarts a link on any broker. If the link has no owner, an administrator who
-	// restarts it becomes its owner, and other users get ErrForbidden.
-	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
-}
-
-// Importer is the part of a Source that imports definitions.
-type Importer interface {
 	// Import applies the definitions atomically. An ErrInvalid or ErrRefused error names the object
 	// that was not accepted. Existing users, permissions, policies, limits and parameters are
 	// overwritten; other existing objects are kept even if they differ from the file. The user named in
 	// "by" gets full permissions in new vhosts.
 	Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error)
-}
 
-// Backups is the part of a Source that makes and restores backups.
-type Backups interface {
 	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
 	// ErrRefused are returned before anything is written.
 	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
@@ -136,6 +116,14 @@ type Backups interface {
 	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
 	// leave a partial restore.
 	Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error)
+
+	// PlannedLinks returns all links of the cluster with their brokers, as the topology knows them.
+	PlannedLinks() []apitypes.Link
+	// RunningLinks returns the statuses of the links that are assigned to this broker.
+	RunningLinks() []apitypes.Link
+	// RestartLink restarts a link on any broker. If the link has no owner, an administrator who
+	// restarts it becomes its owner, and other users get ErrForbidden.
+	RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error
 }
 
 // Messages is the part of a Source that handles individual messages. It works on queues that this

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,12 +60,7 @@ func TestUserTagsControlAccessToRoutes(t *testing.T) {
 		}
 		return list
 	}
-	join := func(lists ...[]asked) (all []asked) {
-		for _, list := range lists {
-			all = append(all, list...)
-		}
-		return all
-	}
+	join := slices.Concat[[]asked]
 	inVhost := func(paths []string, refusal string) (list []asked) {
 		for _, a := range gets(paths, "") {
 			if strings.Contains(a.path, "%2f") {

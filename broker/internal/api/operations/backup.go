@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Backup implements httpserver.Backups.
+// Backup implements httpserver.Source.
 func (s *Source) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
 	if err := s.notServing(); err != nil {
 		return err
@@ -23,7 +23,7 @@ func (s *Source) Backup(ctx context.Context, selected topology.Selection, w io.W
 	return backupError(s.Backups.Backup(ctx, selected, w))
 }
 
-// Restore implements httpserver.Backups.
+// Restore implements httpserver.Source.
 func (s *Source) Restore(ctx context.Context, from io.Reader, o backups.Options) (apitypes.Restored, error) {
 	if err := s.notServing(); err != nil {
 		return apitypes.Restored{}, err

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// PlannedLinks implements httpserver.Links.
+// PlannedLinks implements httpserver.Source.
 func (s *Source) PlannedLinks() []apitypes.Link {
 	if !s.isOpen.Load() {
 		return nil
@@ -20,7 +20,7 @@ func (s *Source) PlannedLinks() []apitypes.Link {
 	return s.Links.Planned()
 }
 
-// RunningLinks implements httpserver.Links.
+// RunningLinks implements httpserver.Source.
 func (s *Source) RunningLinks() []apitypes.Link {
 	if !s.isOpen.Load() {
 		return nil
@@ -41,7 +41,7 @@ func (s *Source) ReportedLinks() []apitypes.Link {
 	return own
 }
 
-// RestartLink implements httpserver.Links.
+// RestartLink implements httpserver.Source.
 func (s *Source) RestartLink(ctx context.Context, id topology.LinkID, user string, isAdministrator bool) error {
 	if err := s.notServing(); err != nil {
 		return err

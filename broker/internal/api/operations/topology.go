@@ -78,7 +78,7 @@ func (s *Source) propose(ctx context.Context, submit func(context.Context, []byt
 
 var errNoMajority = errors.New("no majority of the brokers has stored the change yet, and it may take effect later")
 
-// Import implements httpserver.Importer.
+// Import implements httpserver.Source.
 func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, error) {
 	if err := s.notServing(); err != nil {
 		return apitypes.Imported{}, err
