@@ -2,11 +2,13 @@ package bench
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -98,6 +100,25 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, strings.Fields(c.arguments)...))
 		if rounds != c.rounds || (err == nil) != (c.rounds > 0) {
 			t.Errorf("%s: got %d rounds and error %v, want %d rounds (0 means that an error is expected)", c.arguments, rounds, err, c.rounds)
+		}
+	}
+}
+
+func TestNoWorseJudgesAgainstEachBuild(t *testing.T) {
+	for _, rates := range [][]uint64{{100, 100, 100}, {100, 200, 100}, {100, 100, 200}, {100, 200, 200}} {
+		var peers []Peer
+		var c report.Comparison
+		names := []string{"new", "first", "second"}
+		for i, name := range names {
+			peers = append(peers, mirrorMQ(launch.MirrorMQ{Label: name}))
+			r := report.Report{Broker: name, Measured: time.Second, Confirmed: rates[i], Consumed: rates[i], BrokerCPU: time.Second}
+			c.Reports = append(c.Reports, []report.Report{r})
+		}
+		err := judge(io.Discard, peers, report.Document{Comparisons: []report.Comparison{c}})
+		for i, name := range names {
+			if blamed := err != nil && strings.Contains(err.Error(), "("+name+")"); blamed != (rates[i] > rates[0]) {
+				t.Errorf("rates %v: got error %v, want it to name exactly the faster builds", rates, err)
+			}
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package bench
 
-import "time"
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/bench/report"
+)
 
 // Named is a scenario with a name, for comparing brokers.
 type Named struct {
@@ -28,6 +32,9 @@ func Scenarios() []Named {
 		}),
 		change("steady", "three brokers at a fixed 2,000 messages a second, latencies from each message's due time", 3, func(s *Scenario) {
 			s.Rate = 2000
+		}),
+		change(report.Light, "one broker at a fixed 500 messages a second, one publisher and one consumer", 1, func(s *Scenario) {
+			s.Publishers, s.Consumers, s.Rate = 1, 1, 500
 		}),
 		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000

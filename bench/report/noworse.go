@@ -34,11 +34,28 @@ const (
 	idleMemoryMost = 1.05
 )
 
+// Light names the scenario of one lightly loaded broker.
+const Light = "light"
+
+// These are the largest ratios allowed under light load. Waking threads and single fsyncs dominate
+// the figures there, and their cost varies more than that of the work itself (docs/light-load.md).
+const (
+	lightCPUMost     = 1.1
+	lightLatencyMost = 1.2
+)
+
 var (
 	bounds = []bound{
 		{key: "rate", least: 0.97},
 		{key: "cpu_us", most: 1.03},
 		{key: "allocations", most: 1 + allocationNoise, optional: true},
+	}
+	// lightBounds apply to the scenario Light. Its few messages don't give a steady p99.
+	lightBounds = []bound{
+		{key: "rate", least: 0.97},
+		{key: "cpu_us", most: lightCPUMost},
+		{key: "confirm_p50_ms", most: lightLatencyMost},
+		{key: "end_p50_ms", most: lightLatencyMost},
 	}
 	// idleBounds apply to scenarios without messages.
 	idleBounds = []bound{
@@ -57,10 +74,14 @@ func (c Comparison) bounds() []bound {
 	if slices.ContainsFunc(ours, func(r Report) bool { return r.Connections > 0 }) {
 		return idleBounds
 	}
-	if slices.ContainsFunc(ours, func(r Report) bool { return r.RestedRSS > 0 }) {
-		return append(slices.Clone(bounds), restedBound)
+	loaded := bounds
+	if c.Scenario == Light {
+		loaded = lightBounds
 	}
-	return bounds
+	if slices.ContainsFunc(ours, func(r Report) bool { return r.RestedRSS > 0 }) {
+		return append(slices.Clone(loaded), restedBound)
+	}
+	return loaded
 }
 
 // Bounds describes the bounds of NoWorse, for help texts.
@@ -69,8 +90,8 @@ func Bounds() string {
 	for _, b := range bounds {
 		all = append(all, b.figure().Name+" "+b.String())
 	}
-	return fmt.Sprintf("%s;\nfor idle brokers, CPU time %s and memory (also after a load) %s",
-		strings.Join(all, ", "), idleBounds[0], restedBound)
+	return fmt.Sprintf("%s;\nin the scenario %s, CPU time %s and median latencies %s;\nfor idle brokers, CPU time %s and memory (also after a load) %s",
+		strings.Join(all, ", "), Light, lightBounds[1], lightBounds[2], idleBounds[0], restedBound)
 }
 
 func (b bound) figure() Figure {

@@ -57,6 +57,25 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 	}
 }
 
+func TestNoWorseChecksCPUAndLatencyUnderLightLoad(t *testing.T) {
+	light := func(cpu, confirm, delivery time.Duration) []Report {
+		reports := build("b", cpu, 100, 500)
+		reports[0].Confirm.P50, reports[0].EndToEnd.P50 = confirm*time.Microsecond, delivery*time.Microsecond
+		return reports
+	}
+	for missed, now := range map[string][]Report{
+		"":                           light(1090, 1190, 1190),
+		"CPU µs/msg is 1.110":        light(1110, 1000, 1000),
+		"confirm p50 ms is 1.210":    light(1000, 1210, 1000),
+		"end to end p50 ms is 1.210": light(1000, 1000, 1210),
+	} {
+		err := Comparison{Scenario: Light, Reports: [][]Report{now, light(1000, 1000, 1000)}}.NoWorse(io.Discard, 1)
+		if (err == nil) != (missed == "") || err != nil && !strings.Contains(err.Error(), missed) {
+			t.Errorf("NoWorse returned %v, want %q", err, missed)
+		}
+	}
+}
+
 func TestNoWorseComparesOnlyWithTheGivenBuild(t *testing.T) {
 	c := Comparison{Reports: [][]Report{build("new", 1000, 1, 500), build("null", 1, 1, 9000), build("old", 1000, 1, 500)}}
 	if err := c.NoWorse(io.Discard, 2); err != nil {
