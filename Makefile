@@ -11,7 +11,7 @@ export MIRRORMQ ?= $(CURDIR)/$(BINARY)
 DATA ?= data
 # More flags for run, stress, bench, no-worse, and for a suite or a measurement.
 ARGS ?=
-# make no-worse: the path of the build to compare with.
+# make no-worse: the paths of the builds to compare with, separated by blanks.
 OLD ?=
 # make sim: SEED=0 runs SEEDS seeds; any other value runs only that seed.
 SEED ?= 0
@@ -101,15 +101,20 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-# Both builds run from fresh copies. Most of an idle broker's memory is pages of its binary, and their
+# All builds run from fresh copies. Most of an idle broker's memory is pages of its binary, and their
 # number depends on the page cache. With five rounds, a build failed against its own copy.
 # Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
-# measurement that included this moment only sometimes varied by 20 %.
-no-worse: build ## fail if this build is slower or costs more than the build at the path OLD (13 minutes)
-	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" && cp "$(OLD)" "$$copies/old" || exit; \
-	compare() { "$$copies/new" bench compare --against "old=$$copies/old" --no-worse --driver lean --duration 5s "$$@" $(ARGS); }; \
-	compare --scenario one-broker,cluster,steady --rounds 9 --warm-up 2s; loaded=$$?; \
-	compare --scenario idle --rounds 5 --warm-up 8s && exit $$loaded
+# measurement that included this moment only sometimes varied by 20 %. The light load ends before it.
+no-worse: build ## fail if this build is slower or costs more than a build at the paths OLD (15 minutes for one)
+	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
+	for path in $(or $(OLD),$(error set OLD to the path of a build)); do \
+		n=$$((n + 1)); cp "$$path" "$$copies/old$$n" || exit; echo "old$$n is $$path"; \
+		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
+	done; \
+	compare() { "$$copies/new" bench compare --against "$$against" --no-worse --driver lean --duration 5s "$$@" $(ARGS); }; \
+	failed=0; compare --scenario one-broker,cluster,steady --rounds 9 --warm-up 2s || failed=$$?; \
+	compare --scenario light --rounds 9 --warm-up 1s --duration 4s || failed=$$?; \
+	compare --scenario idle --rounds 5 --warm-up 8s && exit $$failed
 
 page: ## build the operators' page, which is committed (needs npm)
 	npm --prefix broker/internal/api/page/web ci
