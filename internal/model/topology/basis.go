@@ -48,7 +48,7 @@ func (b *Basis) note(s *stamp) {
 }
 
 // Holds reports whether the route is still right. It needs no lock. It costs one comparison if the
-// version is that of the last call, and otherwise one load for each exchange on the route.
+// version equals the last one passed, and otherwise one load for each exchange on the route.
 // REQUIRES: version is a counter that rises after each entry with Effects.Changed, and after Replace.
 func (b *Basis) Holds(version uint64) bool {
 	if version != b.version {
