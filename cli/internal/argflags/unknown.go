@@ -14,7 +14,7 @@ func (t Target) warningOf(key string) string {
 	var bareKeys []string
 	var elsewhere *catalogue.Argument
 	for _, a := range catalogue.All() {
-		switch own := t.keyOf(&a); {
+		switch own := t.keyOf(a); {
 		case own == key && a.Ignored && t.isPolicy(): // Such a policy does nothing, but displaces other policies.
 			return fmt.Sprintf("%s has no effect in MirrorMQ. %s", key, a.Help)
 		case own == key:
@@ -22,12 +22,12 @@ func (t Target) warningOf(key string) string {
 		case own != "" && keys[bare(own)] == "":
 			keys[bare(own)], bareKeys = own, append(bareKeys, bare(own))
 		case own == "" && elsewhere == nil && (bare(a.Name) == bare(key) || bare(a.PolicyKey) == bare(key)) && bare(key) != "":
-			elsewhere = &a
+			elsewhere = a
 		}
 	}
 	for _, f := range t.flags() {
-		if keys[f.name] == "" {
-			keys[f.name], bareKeys = f.key, append(bareKeys, f.name)
+		if keys[f.Flag] == "" {
+			keys[f.Flag], bareKeys = f.key, append(bareKeys, f.Flag)
 		}
 	}
 	warning := fmt.Sprintf("MirrorMQ knows no %s argument %q, and ignores it", t, key)
@@ -43,7 +43,7 @@ func (t Target) warningOf(key string) string {
 	}
 	for _, f := range t.flags() {
 		if f.key == near {
-			return fmt.Sprintf("%s; did you mean %s, or the flag --%s?", warning, near, f.name)
+			return fmt.Sprintf("%s; did you mean %s, or the flag --%s?", warning, near, f.Flag)
 		}
 	}
 	return fmt.Sprintf("%s; did you mean %s?", warning, near)

@@ -22,7 +22,7 @@ func ParseObject(text string) (amqp.Table, bool) {
 func (t Target) Words(table amqp.Table) (words []string) {
 	rest := maps.Clone(table)
 	for _, f := range t.flags() {
-		if written := f.words(table[f.key]); written != nil && !t.lacks(table, f.needs) {
+		if written := f.words(table[f.key]); written != nil && !t.lacks(table, f) {
 			words = append(words, written...)
 			delete(rest, f.key)
 		}
@@ -32,18 +32,18 @@ func (t Target) Words(table amqp.Table) (words []string) {
 
 // words returns the flag with the value, or nil if the flag can't express the value.
 func (f *boundFlag) words(value any) []string {
-	switch kind := f.values.Kind; v := value.(type) {
+	switch kind := f.Kind; v := value.(type) {
 	case bool:
 		if kind == catalogue.Boolean && v {
-			return []string{"--" + f.name}
+			return []string{"--" + f.Flag}
 		}
 	case int64:
 		if kind.IsNumber() && f.checkRange(v) == nil {
-			return FlagWords(f.name, f.format(v))
+			return FlagWords(f.Flag, f.format(v))
 		}
 	case string:
 		if !kind.IsNumber() && kind != catalogue.Boolean && f.checkText(v) == nil {
-			return FlagWords(f.name, v)
+			return FlagWords(f.Flag, v)
 		}
 	}
 	return nil

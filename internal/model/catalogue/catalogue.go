@@ -1,13 +1,17 @@
-// Package catalogue describes every argument of queues and exchanges, and every key of policies, for
-// people. The command line and the web page build their flags, forms and warnings from it.
+// Package catalogue holds the one table of the arguments of queues and exchanges, and of the keys of
+// policies. Package topology validates, compares and merges by it. The command line and the web page build
+// their flags, forms and warnings from it.
 //
-// The catalogue decides nothing in the broker. Package topology validates arguments, in RabbitMQ's
-// order and with RabbitMQ's error texts, and one of its tests checks that the two agree.
+// To add an argument, add a row to table.go, and give the argument its meaning in package queueargs. The
+// arguments of an exchange's type are the exception: the code of that type validates them.
+//
+// Every broker reads the table when it applies a stored policy. So a change of a policy key's columns, or
+// of its trait Limit, needs a new format level: see topology.RevisionLevel for an example.
 package catalogue
 
 import (
-	"encoding/json"
 	"slices"
+	"sync"
 )
 
 // Kind says which values an argument takes.
@@ -33,46 +37,117 @@ const (
 	Exchange = "exchange"
 )
 
-// Argument describes one setting. It is also an element of GET /api/arguments.
+// Use says what a queue type does with a setting. It is a cell of the table.
+type Use uint8
+
+// These are the uses.
+const (
+	Refused   Use = iota // A declaration with the argument fails. A policy with the key skips the queue.
+	Tolerated            // Like Refused, but the policy applies to the queue.
+	Taken                // A redeclaration may have another value, and changes nothing.
+	Compared             // A redeclaration must repeat the value.
+)
+
+// Traits is a set of rules that only some settings have.
+type Traits uint16
+
+// These are the traits.
+const (
+	Limit       Traits = 1 << iota // The smaller of a policy's and an operator policy's value applies.
+	Warned                         // A redeclaration with another value gets a warning, so that old programs keep working.
+	OnceIgnored                    // Release 0.2.0 stored any value.
+	Unchecked                      // Kind and the columns don't restrict a declaration. Deduplication has its own check.
+	AnyValue                       // Kind doesn't restrict a declaration.
+	Dependent                      // A declaration without the argument in Needs gets the Refusal.
+	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
+	AckQuorum                      // The value may also be a number of copies.
+	HeaderName                     // The text has 1 to 255 bytes.
+)
+
+// anyType in the column Exchange means that exchanges of all types take the setting.
+const anyType = "any"
+
+// Argument is a row of the table. It is also an element of GET /api/arguments.
 type Argument struct {
 	Name           string   `json:"name"`            // "" if only a policy can set it
 	PolicyKey      string   `json:"policy_key"`      // "" if no policy can set it
 	OperatorPolicy bool     `json:"operator_policy"` // an operator policy may set it too
-	Of             []string `json:"of"`              // Queue, Exchange or both
-	Types          []string `json:"types"`           // the types of queue or exchange that take it; empty for all
+	Of             []string `json:"of"`              // Queue, Exchange or both; derived from the columns
+	Types          []string `json:"types"`           // the types that take it, empty for all; derived from the columns
 	Kind           Kind     `json:"kind"`
 	Choices        []string `json:"choices"` // the values of a Choice, or the usual values of a Text
-	Min            int64    `json:"min"`
-	Max            *int64   `json:"max"` // nil for no limit
+	Min            int64    `json:"min"`     // if it is negative, every negative number means no limit
+	Max            *int64   `json:"max"`     // nil for no limit
 	Title          string   `json:"title"`
 	Help           string   `json:"help"`
 	Ignored        bool     `json:"ignored"` // MirrorMQ accepts it, but it has no effect
+
+	Classic, Quorum, Stream Use    `json:"-"` // the columns of the queue types; Stream has only the streams' own settings
+	Exchange                string `json:"-"` // the exchange type that takes it, anyType, or "" for none
+	Traits                  Traits `json:"-"`
+	Also                    string `json:"-"` // one more value of a Choice, which is accepted but not offered
+	Needs                   string `json:"-"` // another argument, without which this one is refused or has no effect
+	Refusal                 string `json:"-"` // RabbitMQ's Erlang term for a value that is not allowed; %v is the value
+	PolicyRefusal           string `json:"-"` // RabbitMQ's text after a policy's invalid value; "" allows any value
+	NoEffect                string `json:"-"` // the reason in the warning that the policy's key has no effect
+	Flag, Usage             string `json:"-"` // the command line's flag, and its help
 }
 
-// MarshalJSON writes empty lists as [], so that readers need no check for null.
-func (a Argument) MarshalJSON() ([]byte, error) {
-	type plain Argument
-	a.Types, a.Choices = append([]string{}, a.Types...), append([]string{}, a.Choices...)
-	return json.Marshal(plain(a))
+// Has reports whether the setting has the trait.
+func (a *Argument) Has(trait Traits) bool { return a.Traits&trait != 0 }
+
+// In returns the cell for a queue type.
+func (a *Argument) In(queueType string) Use {
+	switch {
+	case a.Of[0] == Exchange: // A policy with an exchange's setting still applies to queues.
+		return Tolerated
+	case queueType == "quorum":
+		return a.Quorum
+	}
+	return a.Classic
 }
 
-// All returns the catalogue, with the most used settings first.
-func All() []Argument { return slices.Concat(usual(), features(), placement(), ignored()) }
+// derive fills Of and Types. It leaves no list nil, so that readers of the JSON need no check for null.
+func (a *Argument) derive() {
+	a.Types, a.Choices = []string{}, append([]string{}, a.Choices...)
+	for i, use := range []Use{a.Classic, a.Quorum, a.Stream} {
+		if use >= Taken {
+			a.Of, a.Types = []string{Queue}, append(a.Types, []string{"classic", "quorum", "stream"}[i])
+		}
+	}
+	if a.Classic >= Taken && a.Quorum >= Taken {
+		a.Types = []string{}
+	}
+	if a.Exchange != "" {
+		a.Of = append(a.Of, Exchange)
+	}
+	if a.Exchange != "" && a.Exchange != anyType {
+		a.Types = []string{a.Exchange}
+	}
+}
+
+// All returns the table, with the most used settings first. The caller must not change it.
+var All = sync.OnceValue(func() (rows []*Argument) {
+	for _, a := range slices.Concat(usual(), features(), placement(), ignored()) {
+		a.derive()
+		rows = append(rows, &a)
+	}
+	return rows
+})
 
 // Named returns the argument with this name, or nil.
 func Named(name string) *Argument {
-	return find(func(a Argument) bool { return name != "" && a.Name == name })
+	return find(func(a *Argument) bool { return name != "" && a.Name == name })
 }
 
 // OfPolicyKey returns the setting that this key of a policy sets, or nil.
 func OfPolicyKey(key string) *Argument {
-	return find(func(a Argument) bool { return key != "" && a.PolicyKey == key })
+	return find(func(a *Argument) bool { return key != "" && a.PolicyKey == key })
 }
 
-func find(matches func(Argument) bool) *Argument {
-	all := All()
-	if i := slices.IndexFunc(all, matches); i >= 0 {
-		return &all[i]
+func find(matches func(*Argument) bool) *Argument {
+	if i := slices.IndexFunc(All(), matches); i >= 0 {
+		return All()[i]
 	}
 	return nil
 }

@@ -1,57 +1,18 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func sortedKeys(t amqp.Table) []string { return slices.Sorted(maps.Keys(t)) }
-
-// argumentRule validates one queue argument. Its check function returns "" if the argument is valid,
-// and otherwise the Erlang term with which RabbitMQ's error text ends.
-type argumentRule struct {
-	name            string
-	classic, quorum bool // the queue types that support the argument
-	check           func(v any, arguments amqp.Table) string
-}
-
-// argumentRules lists the rules in the order in which RabbitMQ checks them. MirrorMQ's extensions
-// come last.
-var argumentRules = []argumentRule{
-	{"x-expires", true, true, checkExpires},
-	{"x-message-ttl", true, true, checkTTL},
-	{"x-dead-letter-exchange", true, true, checkString},
-	{"x-dead-letter-routing-key", true, true, checkDeadLetterKey},
-	{"x-dead-letter-strategy", false, true, oneOf("invalid_dlx_strategy", "at-most-once", "at-least-once")},
-	{"x-max-length", true, true, checkCount},
-	{"x-max-length-bytes", true, true, checkCount},
-	{"x-max-in-memory-length", false, true, checkCount},
-	{"x-max-in-memory-bytes", false, true, checkCount},
-	{"x-max-priority", true, false, checkPriority},
-	{"x-overflow", true, true, oneOf("invalid_overflow", "drop-head", "reject-publish", "reject-publish-dlx")},
-	{"x-queue-mode", true, false, oneOf(`"unsupported queue mode '%s'"`, "default", "lazy")},
-	{"x-queue-version", true, false, checkVersion},
-	{"x-single-active-consumer", true, true, checkBool},
-	{"x-quorum-initial-group-size", false, true, checkSize},
-	{"x-queue-leader-locator", true, true,
-		oneOf("invalid_queue_locator_arg", "client-local", "balanced", "random", "least-leaders", "min-masters")},
-	{"x-queue-master-locator", true, false, nil},
-	{"x-delivery-limit", false, true, nil},
-	{"x-delayed-retry-type", true, true, oneOf(`"unsupported delayed retry type '%s'"`, "disabled", "all", "failed", "returned")},
-	{"x-delayed-retry-min", true, true, checkSize},
-	{"x-delayed-retry-max", true, true, checkSize},
-	{"x-delayed-retry-multiplier", true, true, checkSize},
-	{"x-consumer-timeout", true, true, checkConsumerTimeout},
-	{"x-ack-quorum", true, true, checkAckQuorum},
-	{"x-copies", true, true, checkSize},
-	{groupHeaderArgument, true, true, checkHeaderName},
-}
-
-var checkQueueType = oneOf(`"unsupported queue type '%s'"`, "classic", "quorum")
 
 // CheckNewQueue validates the arguments and properties of a new queue. It returns nil, or the same
 // 406 error as RabbitMQ 3.10. It reads the fields Vhost, Name, Arguments, Durable, Exclusive and
@@ -60,34 +21,21 @@ var checkQueueType = oneOf(`"unsupported queue type '%s'"`, "classic", "quorum")
 func CheckNewQueue(q *Queue) *amqp.Error {
 	what := describe(QueueKind, q.Vhost, q.Name)
 	arguments := q.Arguments
-	if v, found := arguments["x-dead-letter-exchange"]; found {
-		if _, ok := v.(string); !ok {
-			return amqp.PreconditionFailed("invalid type '%s' for arg 'x-dead-letter-exchange' in %s", FieldType(v), what)
-		}
-	}
-	if v, found := arguments["x-queue-type"]; found {
-		if term := checkQueueType(v, arguments); term != "" {
-			return invalidArgument("x-queue-type", what, term)
-		}
-	}
-	quorum := QueueType(arguments) == "quorum"
-	for i := range argumentRules {
-		rule := &argumentRules[i]
-		v, found := arguments[rule.name]
-		if !found || rule.check == nil || quorum && !rule.quorum || !quorum && !rule.classic {
-			continue
-		}
-		if term := rule.check(v, arguments); term != "" {
-			return invalidArgument(rule.name, what, term)
-		}
-	}
-	if e := checkDeduplication(arguments, false, what); e != nil {
+	if e := checkText(arguments, "x-dead-letter-exchange", what); e != nil {
 		return e
 	}
-	if e := checkForeignArguments(arguments, what, quorum); e != nil {
+	queueType := QueueType(arguments)
+	for _, a := range catalogue.Checked() {
+		if v, found := arguments[a.Name]; found && a.In(queueType) >= catalogue.Taken {
+			if term := checkValue(a, v, arguments); term != "" {
+				return invalidArgument(a.Name, what, term)
+			}
+		}
+	}
+	if e := cmp.Or(checkDeduplication(arguments, false, what), checkForeignArguments(arguments, what, queueType)); e != nil {
 		return e
 	}
-	if quorum {
+	if queueType == "quorum" {
 		if e := checkQuorumProperties(q, what); e != nil {
 			return e
 		}
@@ -102,11 +50,10 @@ func WithoutOnceIgnored(arguments amqp.Table) amqp.Table {
 		return arguments // Every release refuses arguments that are too large.
 	}
 	rest := maps.Clone(arguments)
-	for _, name := range [...]string{
-		"x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max", "x-delayed-retry-multiplier",
-		"x-consumer-timeout", groupHeaderArgument, deduplicationArgument,
-	} {
-		delete(rest, name)
+	for _, a := range catalogue.All() {
+		if a.Has(catalogue.OnceIgnored) {
+			delete(rest, a.Name)
+		}
 	}
 	return rest
 }
@@ -115,25 +62,19 @@ func invalidArgument(name, what, term string) *amqp.Error {
 	return amqp.PreconditionFailed("invalid arg '%s' for %s: %s", name, what, term)
 }
 
-// checkForeignArguments refuses arguments that only the other queue type supports. RabbitMQ checks
-// them in wire order. A Table has no order, so this function checks them in the order of their names.
-func checkForeignArguments(arguments amqp.Table, what string, quorum bool) *amqp.Error {
-	if len(arguments) == 0 {
+// checkForeignArguments refuses arguments that only other queue types support. RabbitMQ checks them in
+// wire order. A Table has no order, so the error names the first of them in the alphabet.
+func checkForeignArguments(arguments amqp.Table, what, queueType string) *amqp.Error {
+	var foreign []string
+	for _, a := range catalogue.Checked() {
+		if _, found := arguments[a.Name]; found && a.In(queueType) < catalogue.Taken {
+			foreign = append(foreign, a.Name)
+		}
+	}
+	if foreign == nil {
 		return nil
 	}
-	for _, name := range sortedKeys(arguments) {
-		i := slices.IndexFunc(argumentRules, func(r argumentRule) bool { return r.name == name })
-		if i < 0 {
-			continue
-		}
-		if quorum && !argumentRules[i].quorum {
-			return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_quorum_queue", name, what)
-		}
-		if !quorum && !argumentRules[i].classic {
-			return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_classic_queue", name, what)
-		}
-	}
-	return nil
+	return amqp.PreconditionFailed("invalid arg '%s' for %s of queue type rabbit_%s_queue", slices.Min(foreign), what, queueType)
 }
 
 // checkQuorumProperties refuses properties that a quorum queue can't have.
@@ -169,130 +110,68 @@ func checkMatch(arguments amqp.Table) *amqp.Error {
 	}
 }
 
-func checkInteger(v any) (n int64, term string) {
-	n, ok := amqp.Integer(v)
-	if !ok {
-		return 0, fmt.Sprintf(`"expected integer, got %s"`, FieldType(v))
-	}
-	return n, ""
-}
-
-func checkCount(v any, _ amqp.Table) string {
-	n, term := checkInteger(v)
-	if term == "" && n < 0 {
-		return fmt.Sprintf("{value_negative,%d}", n)
-	}
-	return term
-}
-
-// checkConsumerTimeout also accepts a number that is written as text, as RabbitMQ does. Such a value has
-// no effect, because release 0.3.0 gives it none.
-func checkConsumerTimeout(v any, arguments amqp.Table) string {
-	if text, is := v.(string); is {
-		if _, err := strconv.ParseUint(text, 10, 63); err == nil {
-			return ""
+// checkValue returns "" if a declaration may give the argument this value. Otherwise it returns the
+// Erlang term with which RabbitMQ's error text ends.
+func checkValue(a *catalogue.Argument, v any, arguments amqp.Table) string {
+	_, hasNeeded := arguments[a.Needs]
+	switch {
+	case a.Has(catalogue.AnyValue), a.Has(catalogue.OrDigits) && isDigits(v):
+	case a.Has(catalogue.AckQuorum):
+		if _, ok := AckQuorum(v); !ok {
+			return "invalid_ack_quorum"
 		}
-	}
-	return checkCount(v, arguments)
-}
-
-// maxExpiry is ten years in ms, RabbitMQ's longest time to live.
-const maxExpiry = 315360000000
-
-func checkTTL(v any, arguments amqp.Table) string {
-	if term := checkCount(v, arguments); term != "" {
-		return term
-	}
-	if n, _ := amqp.Integer(v); n > maxExpiry {
-		return fmt.Sprintf("{value_too_large,%d}", n)
+	case a.Has(catalogue.HeaderName):
+		return checkHeaderName(v)
+	case a.Kind.IsNumber():
+		return checkNumber(a, v)
+	case !hasType(a.Kind, v):
+		return unacceptable(v)
+	case !isChoice(a, v), a.Has(catalogue.Dependent) && !hasNeeded:
+		return strings.Replace(a.Refusal, "%v", fmt.Sprint(v), 1)
 	}
 	return ""
 }
 
-func checkExpires(v any, arguments amqp.Table) string {
-	if n, ok := amqp.Integer(v); ok && n == 0 {
+func checkNumber(a *catalogue.Argument, v any) string {
+	switch n, ok := amqp.Integer(v); {
+	case !ok:
+		return notInteger(v)
+	case n < 0 && a.Min >= 0:
+		return fmt.Sprintf("{value_negative,%d}", n)
+	case n == 0 && a.Min > 0 && a.Refusal == "":
 		return "{value_zero,0}"
-	}
-	return checkTTL(v, arguments)
-}
-
-func checkSize(v any, arguments amqp.Table) string {
-	if n, ok := amqp.Integer(v); ok && n == 0 {
-		return "{value_zero,0}"
-	}
-	return checkCount(v, arguments)
-}
-
-func checkPriority(v any, arguments amqp.Table) string {
-	if term := checkCount(v, arguments); term != "" {
-		return term
-	}
-	if n, _ := amqp.Integer(v); n > 255 {
-		return fmt.Sprintf("{max_value_exceeded,%d}", n)
+	case n >= 0 && n < a.Min:
+		return fmt.Sprintf(cmp.Or(a.Refusal, "{value_too_small,%v}"), n)
+	case a.Max != nil && n > *a.Max:
+		return fmt.Sprintf(cmp.Or(a.Refusal, "{value_too_large,%v}"), n)
 	}
 	return ""
 }
 
-func checkVersion(v any, arguments amqp.Table) string {
-	if term := checkCount(v, arguments); term != "" {
-		return term
+// hasType reports whether v is a boolean for the kind Boolean, or a string for the other kinds that are no numbers.
+func hasType(kind catalogue.Kind, v any) bool {
+	if kind == catalogue.Boolean {
+		return isBool(v)
 	}
-	if n, _ := amqp.Integer(v); n != 1 && n != 2 {
-		return fmt.Sprintf(`"unsupported queue version '%d'"`, n)
-	}
-	return ""
+	_, isText := v.(string)
+	return isText
 }
+
+// isChoice reports whether v is among the argument's choices. It is true for all other kinds than Choice.
+func isChoice(a *catalogue.Argument, v any) bool {
+	text, _ := v.(string)
+	return a.Kind != catalogue.Choice || slices.Contains(a.Choices, text) || a.Also != "" && text == a.Also
+}
+
+func isDigits(v any) bool {
+	text, _ := v.(string)
+	_, err := strconv.ParseUint(text, 10, 63)
+	return err == nil
+}
+
+func notInteger(v any) string { return fmt.Sprintf(`"expected integer, got %s"`, FieldType(v)) }
 
 func unacceptable(v any) string { return fmt.Sprintf("{unacceptable_type,%s}", FieldType(v)) }
-
-func checkBool(v any, _ amqp.Table) string {
-	if _, ok := v.(bool); !ok {
-		return unacceptable(v)
-	}
-	return ""
-}
-
-func checkString(v any, _ amqp.Table) string {
-	if _, ok := v.(string); !ok {
-		return unacceptable(v)
-	}
-	return ""
-}
-
-func checkDeadLetterKey(v any, arguments amqp.Table) string {
-	if _, ok := v.(string); !ok {
-		return unacceptable(v)
-	}
-	if _, found := arguments["x-dead-letter-exchange"]; !found {
-		return "routing_key_but_no_dlx_defined"
-	}
-	return ""
-}
-
-// oneOf returns a check that accepts only the allowed strings. For any other string, the check returns
-// the given Erlang term. A term in double quotes must contain a %s for the rejected value.
-func oneOf(term string, allowed ...string) func(any, amqp.Table) string {
-	return func(v any, _ amqp.Table) string {
-		s, ok := v.(string)
-		if !ok {
-			return unacceptable(v)
-		}
-		if slices.Contains(allowed, s) {
-			return ""
-		}
-		if term[0] == '"' {
-			return fmt.Sprintf(term, s)
-		}
-		return term
-	}
-}
-
-func checkAckQuorum(v any, _ amqp.Table) string {
-	if _, ok := AckQuorum(v); !ok {
-		return "invalid_ack_quorum"
-	}
-	return ""
-}
 
 // AckQuorum parses an x-ack-quorum argument or header: "leader", "majority", "all", or a positive
 // number of copies as an integer or a string. It returns any of the three words unchanged, and a
@@ -327,18 +206,16 @@ func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	what := fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, q.Vhost)
 	if v, found := arguments["x-priority"]; found {
 		if _, ok := amqp.Integer(v); !ok {
-			return invalidArgument("x-priority", what, fmt.Sprintf(`"expected integer, got %s"`, FieldType(v)))
+			return invalidArgument("x-priority", what, notInteger(v))
 		}
 	}
 	if v, found := arguments["x-consumer-timeout"]; found {
-		if term := checkConsumerTimeout(v, arguments); term != "" {
+		if term := checkValue(catalogue.Named("x-consumer-timeout"), v, arguments); term != "" {
 			return invalidArgument("x-consumer-timeout", what, term)
 		}
 	}
-	if v, found := arguments["x-cancel-on-ha-failover"]; found {
-		if term := checkBool(v, arguments); term != "" {
-			return invalidArgument("x-cancel-on-ha-failover", what, term)
-		}
+	if v, found := arguments["x-cancel-on-ha-failover"]; found && !isBool(v) {
+		return invalidArgument("x-cancel-on-ha-failover", what, unacceptable(v))
 	}
 	if _, found := arguments["x-stream-offset"]; found {
 		return amqp.PreconditionFailed("invalid arg 'x-stream-offset' for %s of queue type rabbit_%s_queue", what, QueueType(q.Arguments))

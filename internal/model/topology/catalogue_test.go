@@ -12,21 +12,12 @@ func takes(a *catalogue.Argument, queueType string) bool {
 	return len(a.Types) == 0 || slices.Contains(a.Types, queueType)
 }
 
-func TestCatalogueHasEveryArgumentAndPolicyKey(t *testing.T) {
-	for _, name := range slices.Concat(comparedClassic, comparedQuorum, uncompared, []string{hashOnArgument, "alternate-exchange"}) {
-		if catalogue.Named(name) == nil {
-			t.Errorf("the catalogue lacks the argument %s", name)
-		}
-	}
-	for _, r := range argumentRules {
-		if a := catalogue.Named(r.name); a == nil || takes(a, "classic") != r.classic || takes(a, "quorum") != r.quorum {
-			t.Errorf("%s: the catalogue has %+v, want classic %t and quorum %t", r.name, a, r.classic, r.quorum)
-		}
-	}
-	for _, r := range policyRules {
-		a, p := catalogue.OfPolicyKey(r.name), Policy{Definition: amqp.Table{r.name: 1}}
-		if a == nil || a.OperatorPolicy != r.operator || p.WithoutEffect() != "" && !a.Ignored {
-			t.Errorf("%s: the catalogue has %+v, want operator %t, and ignored if %q is a reason", r.name, a, r.operator, p.WithoutEffect())
+// A row is written by hand, and the zero value of a forgotten field would let every value pass.
+func TestEveryRowOfTheCatalogueIsComplete(t *testing.T) {
+	for _, a := range catalogue.All() {
+		if len(a.Of) == 0 || a.PolicyKey != "" && a.PolicyRefusal == "" && a.PolicyKey != "ha-params" ||
+			a.Needs != "" && catalogue.Named(a.Needs) == nil || a.NoEffect != "" && !a.Ignored || (a.Flag == "") != (a.Usage == "") {
+			t.Errorf("want a column, a PolicyRefusal for a key, a known Needs, Ignored with NoEffect and a Usage for a flag: %+v", a)
 		}
 	}
 }
@@ -69,25 +60,21 @@ func declares(a *catalogue.Argument, of string, v any) bool {
 
 func TestBrokerAcceptsExactlyTheValuesOfTheCatalogue(t *testing.T) {
 	for _, a := range catalogue.All() {
-		good, bad := samples(&a)
-		rule := policyRuleOf(a.PolicyKey)
-		if a.PolicyKey != "" && rule == nil {
-			t.Errorf("no policy takes the catalogue's key %s", a.PolicyKey)
-		}
+		good, bad := samples(a)
 		for _, v := range good {
-			if rule != nil && !rule.valid(v) {
+			if a.PolicyKey != "" && !isPolicyValue(a, v) {
 				t.Errorf("a policy refuses %s = %v, which the catalogue allows", a.PolicyKey, v)
 			}
 		}
 		for _, of := range a.Of {
 			for _, v := range good {
-				if a.Name != "" && !declares(&a, of, v) {
+				if a.Name != "" && !declares(a, of, v) {
 					t.Errorf("a new %s refuses %s = %v, which the catalogue allows", of, a.Name, v)
 				}
 			}
 			checked := a.Name != "" && !a.Ignored && a.Name != "x-queue-master-locator" // RabbitMQ takes any locator.
 			for _, v := range bad {
-				if checked && declares(&a, of, v) {
+				if checked && declares(a, of, v) {
 					t.Errorf("a new %s accepts %s = %v, which the catalogue forbids", of, a.Name, v)
 				}
 			}

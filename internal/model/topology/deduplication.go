@@ -29,7 +29,7 @@ type Deduplication struct {
 func parseDeduplication(argument func(name string) any) (d Deduplication, name, fault string) {
 	d.Header = keyHeaderArgument
 	if v := argument(keyHeaderArgument); v != nil {
-		if fault := checkHeaderName(v, nil); fault != "" {
+		if fault := checkHeaderName(v); fault != "" {
 			return Deduplication{}, keyHeaderArgument, fault
 		}
 		d.Header, _ = v.(string)

@@ -7,40 +7,17 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// comparedClassic and comparedQuorum list the arguments that a redeclaration must repeat, for each
-// type of existing queue. The arguments are in the order in which RabbitMQ compares them, and
-// MirrorMQ's own arguments come last. Other arguments are not compared.
-var (
-	comparedClassic = []string{
-		"x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length",
-		"x-max-length-bytes", "x-max-priority", "x-overflow", "x-queue-mode", "x-queue-version",
-		"x-single-active-consumer", "x-queue-type", "x-queue-master-locator", "x-ack-quorum", "x-copies",
-	}
-	comparedQuorum = []string{
-		"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-dead-letter-strategy", "x-expires", "x-max-length",
-		"x-max-length-bytes", "x-max-in-memory-length", "x-max-in-memory-bytes", "x-overflow", "x-single-active-consumer",
-		"x-queue-type", "x-quorum-initial-group-size", "x-delivery-limit", "x-message-ttl", "x-queue-leader-locator",
-		"x-ack-quorum", "x-copies",
-	}
-)
-
-// uncompared lists the arguments that configure a feature, but that a redeclaration may add or change
-// without an error. An error would break programs that work with RabbitMQ or with release 0.2.0.
-var uncompared = []string{
-	groupHeaderArgument, deduplicationArgument, cacheSizeArgument, cacheTTLArgument, keyHeaderArgument,
-	"x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max", "x-delayed-retry-multiplier", "x-consumer-timeout",
-	DelayedTypeArgument, hashHeaderArgument, hashPropertyArgument, historyLengthArgument,
-}
-
 // IgnoredArguments returns the arguments that a valid redeclaration of a queue or an exchange tries
-// to add or change. The existing object keeps its own arguments.
+// to add or change. The existing object keeps its own arguments. An error would break programs that work
+// with RabbitMQ or with release 0.2.0.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {
-	for _, name := range uncompared {
-		if v := wanted[name]; v != nil && !sameArgument(existing[name], v) {
-			names = append(names, name)
+	for _, a := range catalogue.WarnedOf() {
+		if v := wanted[a.Name]; v != nil && !sameArgument(existing[a.Name], v) {
+			names = append(names, a.Name)
 		}
 	}
 	return names
@@ -63,12 +40,8 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	if e := checkField("auto_delete", what, existing.AutoDelete, wanted.AutoDelete); e != nil {
 		return e
 	}
-	compared := comparedClassic
-	if QueueType(existing.Arguments) == "quorum" {
-		compared = comparedQuorum
-	}
-	for _, name := range compared {
-		if e := CheckArgument(name, what, existing.Arguments, wanted.Arguments); e != nil {
+	for _, a := range catalogue.ComparedIn(QueueType(existing.Arguments)) {
+		if e := CheckArgument(a.Name, what, existing.Arguments, wanted.Arguments); e != nil {
 			return e
 		}
 	}

@@ -1,7 +1,5 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/wire/amqp"
-
 // groupHeaderArgument is the queue argument that names the header with a message's key. No policy can
 // set it, because the messages that are already in the queue would have no keys.
 const groupHeaderArgument = "x-group-header"
@@ -15,7 +13,7 @@ func (q *Queue) GroupHeader() string {
 	return ""
 }
 
-func checkHeaderName(v any, _ amqp.Table) string {
+func checkHeaderName(v any) string {
 	if !isHeaderName(v) {
 		return `"expected a string of 1 to 255 bytes"`
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -65,17 +66,8 @@ func newPolicy(p Policy) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	compiled := &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: true, quorum: true}
-	for name := range p.Definition {
-		r := policyRuleOf(name)
-		if former := formerRules[name]; former != nil && !p.Revised {
-			r = former
-		}
-		if r != nil {
-			compiled.classic, compiled.quorum = compiled.classic && r.classic, compiled.quorum && r.quorum
-		}
-	}
-	return compiled, nil
+	classic, quorum := p.suits("classic"), p.suits("quorum")
+	return &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: classic, quorum: quorum}, nil
 }
 
 // appliesTo reports whether the policy can apply to the queue type. The type "" means an exchange.
@@ -149,7 +141,7 @@ func merge(of [2]*policy) *Applied {
 	if of[1] != nil {
 		a.Operator = of[1].Name
 		for name, value := range of[1].Definition {
-			if slices.Contains(limitSettings, name) {
+			if setting := catalogue.OfPolicyKey(name); setting != nil && setting.Has(catalogue.Limit) {
 				value = smaller(value, a.Definition[name])
 			}
 			a.Definition[name] = value
@@ -163,8 +155,6 @@ func merge(of [2]*policy) *Applied {
 	a.federates = namesUpstreams(a.Definition)
 	return a
 }
-
-var limitSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-in-memory-length", "max-in-memory-bytes", "delivery-limit"}
 
 // smaller returns the smaller of the limits a and b. If either is not a number, it returns a. A
 // negative limit means no limit.

@@ -1,6 +1,11 @@
 package topology
 
-import "reflect"
+import (
+	"reflect"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+)
 
 // RevisionLevel is the format level from which a new or changed policy follows RabbitMQ 4.2's rules.
 //
@@ -11,12 +16,26 @@ import "reflect"
 const RevisionLevel = 4
 
 // formerRules has the settings whose rules differ, with the queue types that took them in release 0.3.0.
-var formerRules = map[string]*policyRule{
-	"max-in-memory-length": {classic: true, quorum: true},
-	"max-in-memory-bytes":  {classic: true, quorum: true},
-	"queue-leader-locator": {quorum: true},
-	"ha-sync-batch-size":   {classic: true},
-	"overflow":             {classic: true, quorum: true}, // It lost against a quorum queue's argument.
+var formerRules = map[string][]string{
+	"max-in-memory-length": {"classic", "quorum"},
+	"max-in-memory-bytes":  {"classic", "quorum"},
+	"queue-leader-locator": {"quorum"},
+	"ha-sync-batch-size":   {"classic"},
+	"overflow":             {"classic", "quorum"}, // It lost against a quorum queue's argument.
+}
+
+// suits reports whether the queue type supports all of the policy's settings, under the policy's rules.
+func (p *Policy) suits(queueType string) bool {
+	for name := range p.Definition {
+		if former := formerRules[name]; former != nil && !p.Revised {
+			if !slices.Contains(former, queueType) {
+				return false
+			}
+		} else if a := catalogue.OfPolicyKey(name); a != nil && a.In(queueType) == catalogue.Refused {
+			return false
+		}
+	}
+	return true
 }
 
 // HasFormerRules reports whether the policy is not revised, and has a setting for which that matters.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -137,12 +138,15 @@ func TestPoliciesSkipTheQueueTypesThatRabbitMQSkips(t *testing.T) {
 		"classic": streams + "delivery-limit dead-letter-strategy max-in-memory-length max-in-memory-bytes target-group-size",
 		"quorum":  streams + "queue-mode ha-mode ha-params ha-sync-mode ha-promote-on-shutdown ha-promote-on-failure queue-master-locator",
 	} {
-		for _, r := range policyRules {
-			p := Policy{ApplyTo: "all", Definition: amqp.Table{r.name: 1}}
+		for _, a := range catalogue.All() {
+			if a.PolicyKey == "" {
+				continue
+			}
+			p := Policy{ApplyTo: "all", Definition: amqp.Table{a.PolicyKey: 1}}
 			p.Revise(RevisionLevel)
 			compiled, _ := newPolicy(p)
-			if want := !slices.Contains(strings.Fields(skipped), r.name); compiled.appliesTo(queueType) != want {
-				t.Errorf("%s applies to a %s queue: %t, want %t", r.name, queueType, !want, want)
+			if want := !slices.Contains(strings.Fields(skipped), a.PolicyKey); compiled.appliesTo(queueType) != want {
+				t.Errorf("%s applies to a %s queue: %t, want %t", a.PolicyKey, queueType, !want, want)
 			}
 		}
 	}

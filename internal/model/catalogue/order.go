@@ -1,0 +1,72 @@
+package catalogue
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// If a client gets several arguments wrong, the error names the first one. So the order of the checks is
+// visible, and it must be RabbitMQ's. A row that an order does not name comes last: a new row needs no entry.
+const (
+	checkOrder = `
+		x-queue-type x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
+		x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority x-overflow
+		x-queue-mode x-queue-version x-single-active-consumer x-quorum-initial-group-size x-queue-leader-locator
+		x-queue-master-locator x-delivery-limit x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max
+		x-delayed-retry-multiplier x-consumer-timeout x-ack-quorum x-copies x-group-header`
+	classicOrder = `
+		x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-max-length x-max-length-bytes
+		x-max-priority x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
+		x-queue-master-locator`
+	quorumOrder = `
+		x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy x-expires x-max-length
+		x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-overflow x-single-active-consumer
+		x-queue-type x-quorum-initial-group-size x-delivery-limit x-message-ttl x-queue-leader-locator`
+	warningOrder = `
+		x-group-header x-message-deduplication x-cache-size x-cache-ttl x-deduplication-header x-delayed-retry-type
+		x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier x-consumer-timeout`
+	// flagOrder is the order in the help, and in the output of "mirrormq policy list".
+	flagOrder = `
+		x-queue-type x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-max-length x-max-length-bytes
+		x-overflow x-expires x-max-priority x-delivery-limit x-consumer-timeout x-single-active-consumer x-group-header
+		x-ack-quorum x-delayed-retry-type x-delayed-retry-min x-delayed-retry-max x-delayed-retry-multiplier
+		alternate-exchange hash-header hash-property x-recent-history-length x-delayed-type x-message-deduplication
+		x-cache-size x-cache-ttl x-deduplication-header federation-upstream`
+)
+
+// These functions return parts of the table, each in its own order. The caller must not change the rows.
+var (
+	// Checked returns the arguments that a new queue is checked for.
+	Checked = ordered(checkOrder, func(a *Argument) bool { return a.Name != "" && a.Of[0] == Queue && !a.Has(Unchecked) })
+	// WarnedOf returns the arguments with the trait Warned.
+	WarnedOf = ordered(warningOrder, func(a *Argument) bool { return a.Has(Warned) })
+	// WithFlags returns the settings that have a flag.
+	WithFlags = ordered(flagOrder, func(a *Argument) bool { return a.Flag != "" })
+
+	comparedInClassic = ordered(classicOrder, func(a *Argument) bool { return a.Classic == Compared })
+	comparedInQuorum  = ordered(quorumOrder, func(a *Argument) bool { return a.Quorum == Compared })
+)
+
+// ComparedIn returns the arguments that the redeclaration of a queue of this type must repeat.
+func ComparedIn(queueType string) []*Argument {
+	if queueType == "quorum" {
+		return comparedInQuorum()
+	}
+	return comparedInClassic()
+}
+
+func ordered(order string, wanted func(*Argument) bool) func() []*Argument {
+	return sync.OnceValue(func() (rows []*Argument) {
+		for name := range strings.FieldsSeq(order) {
+			rows = append(rows, cmp.Or(Named(name), OfPolicyKey(name)))
+		}
+		for _, a := range All() {
+			if !slices.Contains(rows, a) {
+				rows = append(rows, a)
+			}
+		}
+		return slices.DeleteFunc(rows, func(a *Argument) bool { return !wanted(a) })
+	})
+}
