@@ -1,5 +1,5 @@
 // Package adminstyle recognises a command line in the style of rabbitmqadmin, such as "declare queue
-// name=orders", and answers it with the mirrormq command that was meant.
+// name=orders", and points to "mirrormq rabbitmqadmin", which runs such lines.
 //
 // "name=orders" is also a valid name, which a script may use. So a line is refused in advance only if
 // it would create or publish something, and begins with a word that rabbitmqadmin has for exactly that
@@ -20,7 +20,7 @@ import (
 )
 
 // Guard calls run, which executes the command line, unless the line would create something by mistake.
-// It returns the error of run, or a usage error with the command that was meant.
+// It returns the error of run, or a usage error that points to rabbitmqadmin.
 func Guard(app *cli.App, args []string, run func() error) error {
 	l := parse(app, args[min(1, len(args)):])
 	if l == nil {
@@ -41,7 +41,6 @@ func Guard(app *cli.App, args []string, run func() error) error {
 
 // line is a command line that names an operation of rabbitmqadmin.
 type line struct {
-	app      *cli.App
 	op       *operation
 	flags    []flag
 	fields   map[string]string // the values of the operation's keys
@@ -52,12 +51,10 @@ type line struct {
 	complete bool              // the operation's first key is among the named words
 }
 
-// flag is a flag as it was typed.
+// flag is a flag on the command line.
 type flag struct {
-	words  []string
-	hidden []string // the words without the login of a URL, or nil if there is no login
-	value  string
-	option string // the key of rabbitmqadmin's option, or "" for a flag of mirrormq
+	shown  []string // the words as they were typed, but without passwords
+	option string   // the key of rabbitmqadmin's option, or "" for a flag of mirrormq
 }
 
 var scheme = regexp.MustCompile(`^[a-z]+://`)
@@ -67,18 +64,15 @@ func parse(app *cli.App, args []string) *line {
 	if slices.Contains(args, "--") {
 		return nil
 	}
-	l := &line{app: app, fields: map[string]string{}}
+	l := &line{fields: map[string]string{}}
 	var words []string
 	for typed := commandOf(app, args); len(args) > 0; {
 		if len(args[0]) < 2 || args[0][0] != '-' {
 			words, args = append(words, args[0]), args[1:]
 			continue
 		}
-		f := parseFlag(typed, args)
-		if args = args[len(f.words):]; f.hidden != nil {
-			f.words = f.hidden
-		}
-		l.flags = append(l.flags, f)
+		f, length := parseFlag(typed, args)
+		l.flags, args = append(l.flags, f), args[length:]
 	}
 	if l.op, words = findOperation(words); l.op == nil || !l.read(words) {
 		return nil
@@ -97,10 +91,9 @@ func commandOf(app *cli.App, words []string) *cli.Command {
 	return nil
 }
 
-// parseFlag reads the flag at the start of args. The typed command may be nil.
-func parseFlag(typed *cli.Command, args []string) flag {
+// parseFlag reads the flag at the start of args, and returns its number of words too. The typed command may be nil.
+func parseFlag(typed *cli.Command, args []string) (f flag, length int) {
 	name, value, joined := strings.Cut(args[0], "=")
-	f := flag{words: args[:1], value: value}
 	takesValue := slices.Contains([]string{"--url", "--api", "--timeout", "--connect-timeout"}, name)
 	i := slices.IndexFunc(rabbitmqadmin.Options, func(o rabbitmqadmin.Option) bool {
 		return o.Short != "" && strings.HasPrefix(name, o.Short) || len(name) > 3 && strings.HasPrefix(o.Long, name)
@@ -110,25 +103,30 @@ func parseFlag(typed *cli.Command, args []string) flag {
 	} else if i >= 0 {
 		f.option, takesValue = rabbitmqadmin.Options[i].Key, rabbitmqadmin.Options[i].Sets == ""
 		if args[0][1] != '-' && len(args[0]) > 2 { // The value follows the letter, as in -Vtest.
-			f.value, joined = args[0][2:], true
+			value, joined = args[0][2:], true
 		}
 	}
-	if takesValue && !joined && len(args) > 1 {
-		f.words, f.value = args[:2], args[1]
+	if length = 1; takesValue && !joined && len(args) > 1 {
+		length, value = 2, args[1]
 	}
-	if name == "-u" && strings.Contains(f.value, ":") { // The flag is our --url, not rabbitmqadmin's user.
+	if name == "-u" && strings.Contains(value, ":") { // The flag is our --url, not rabbitmqadmin's user.
 		f.option = ""
 	}
-	if at := strings.LastIndex(f.value, "@"); at >= 0 && f.option == "" && slices.Contains([]string{"-u", "--url", "--api"}, name) {
-		f.hidden = []string{name, scheme.FindString(f.value) + "***" + f.value[at:]}
+	switch at := strings.LastIndex(value, "@"); {
+	case f.option == "password":
+		f.shown = []string{"-p", "PASSWORD"}
+	case at >= 0 && f.option == "" && slices.Contains([]string{"-u", "--url", "--api"}, name):
+		f.shown = []string{name, scheme.FindString(value) + "***" + value[at:]}
+	default:
+		f.shown = args[:length]
 	}
-	return f
+	return f, length
 }
 
 // has reports whether the line has one of these flags of mirrormq.
 func (l *line) has(names ...string) bool {
 	return slices.ContainsFunc(l.flags, func(f flag) bool {
-		name, _, _ := strings.Cut(strings.TrimLeft(f.words[0], "-"), "=")
+		name, _, _ := strings.Cut(strings.TrimLeft(f.shown[0], "-"), "=")
 		return f.option == "" && slices.Contains(names, name)
 	})
 }
@@ -158,7 +156,7 @@ func (l *line) read(words []string) bool {
 			l.fields[key], plain = plain[0], plain[1:]
 		}
 	}
-	if l.op.command == "publish" && (!l.keyFirst || l.has("exchange", "e", "routing-key", "k")) {
+	if l.op.name() == "publish" && (!l.keyFirst || l.has("exchange", "e", "routing-key", "k")) {
 		return false // A body may look like anything.
 	}
 	return len(plain) == 0 && (len(l.named) > 0 || places[0] == "file")
@@ -168,7 +166,7 @@ func (l *line) read(words []string) bool {
 // publish would declare the queue.
 func (l *line) usualKey(key string) string {
 	switch {
-	case key == "name" && l.op.command == "publish" && l.has("declare"):
+	case key == "name" && l.op.name() == "publish" && l.has("declare"):
 		return "routing_key"
 	case !l.op.creates && (key == "name" && l.op.places == "queue" || key == "queue" && l.op.places == "name"):
 		return l.op.places

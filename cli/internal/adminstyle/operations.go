@@ -8,8 +8,7 @@ import (
 // operation is a command of rabbitmqadmin.
 type operation struct {
 	spellings string // rabbitmqadmin's words first, then ours, separated by commas
-	command   string // the command of mirrormq, or "" if there is none
-	places    string // the keys whose values become the command's arguments
+	places    string // the keys whose values are arguments of our own command
 	others    string // the other keys
 	creates   bool   // with "name=x" as its argument, the command would create or publish something
 }
@@ -23,54 +22,51 @@ const (
 
 // operations lists a longer spelling before a shorter one that it begins with.
 var operations = []operation{
-	{"declare queue,queue declare", "queue declare", "name", queueKeys, true},
-	{"declare exchange,exchange declare", "exchange declare", "name", "type durable auto_delete internal arguments", true},
-	{"declare binding,binding declare,bind", "bind", "source destination", bindingKeys, false},
-	{"declare vhost,vhost add,vhost declare", "vhost add", "name", "tracing", true},
-	{"declare user,user add,user declare", "user add", "name", "tags password password_hash hashing_algorithm", true},
-	{"declare permission,user permit", "user permit", "user", permissionKeys, false},
-	{"declare policy,policy set,policy declare", "policy set", "name pattern", policyKeys, true},
-	{"declare operator_policy", "policy set --operator", "name pattern", policyKeys, true},
-	{"declare parameter", "", "component name value", "", false},
-	{"declare vhost_limit", "", "vhost name value", "", false},
-	{"delete queue,queue delete", "queue delete", "name", "", false},
-	{"delete exchange,exchange delete", "exchange delete", "name", "", false},
-	{"delete binding,binding delete,unbind", "unbind", "source destination", bindingKeys, false},
-	{"delete vhost,vhost delete", "vhost delete", "name", "", false},
-	{"delete user,user delete", "user delete", "name", "", false},
-	{"delete permission,user forbid", "user forbid", "user", "vhost", false},
-	{"delete policy,policy delete", "policy delete", "name", "", false},
-	{"delete operator_policy", "policy delete --operator", "name", "", false},
-	{"delete parameter", "", "component name", "", false},
-	{"delete vhost_limit", "", "vhost name", "", false},
-	{"close connection,connection close", "", "name", "", false},
-	{"purge queue,queue purge,purge", "purge", "name", "", false},
-	{"publish", "publish", "routing_key payload", "exchange properties payload_encoding", true},
-	{"get", "get", "queue", "count ackmode requeue payload_file encoding", false},
-	{"export", "definitions export", "file", "", false},
-	{"import", "definitions import", "file", "", false},
-	{"show overview", "status", "", "", false},
-	{"list nodes", "status", "", "", false},
-	{"list queues", "queue list", "", "", false},
-	{"list exchanges", "exchange list", "", "", false},
-	{"list bindings", "binding list", "", "", false},
-	{"list connections", "connection list", "", "", false},
-	{"list channels", "channel list", "", "", false},
-	{"list consumers", "consumer list", "", "", false},
-	{"list users", "user list", "", "", false},
-	{"list permissions", "user list", "", "", false},
-	{"list vhosts", "vhost list", "", "", false},
-	{"list policies", "policy list", "", "", false},
-	{"list operator_policies", "policy list --operator", "", "", false},
-	{"list parameters", "", "", "", false},
-	{"list vhost_limits", "", "", "", false},
-	// rabbitmqadmin lacks these two, but its users write them in the same way.
-	{"consume", "consume", "queue", "", false},
-	{"shovel add", "shovel add", "name", "", true},
+	{"declare queue,queue declare", "name", queueKeys, true},
+	{"declare exchange,exchange declare", "name", "type durable auto_delete internal arguments", true},
+	{"declare binding,binding declare,bind", "source destination", bindingKeys, false},
+	{"declare vhost,vhost add,vhost declare", "name", "tracing", true},
+	{"declare user,user add,user declare", "name", "tags password password_hash hashing_algorithm", true},
+	{"declare permission,user permit", "user", permissionKeys, false},
+	{"declare policy,policy set,policy declare", "name pattern", policyKeys, true},
+	{"declare operator_policy", "name pattern", policyKeys, true},
+	{"declare parameter", "component name value", "", false},
+	{"declare vhost_limit", "vhost name value", "", false},
+	{"delete queue,queue delete", "name", "", false},
+	{"delete exchange,exchange delete", "name", "", false},
+	{"delete binding,binding delete,unbind", "source destination", bindingKeys, false},
+	{"delete vhost,vhost delete", "name", "", false},
+	{"delete user,user delete", "name", "", false},
+	{"delete permission,user forbid", "user", "vhost", false},
+	{"delete policy,policy delete", "name", "", false},
+	{"delete operator_policy", "name", "", false},
+	{"delete parameter", "component name", "", false},
+	{"delete vhost_limit", "vhost name", "", false},
+	{"close connection,connection close", "name", "", false},
+	{"purge queue,queue purge,purge", "name", "", false},
+	{"publish", "routing_key payload", "exchange properties payload_encoding", true},
+	{"get", "queue", "count ackmode requeue payload_file encoding", false},
+	{"export", "file", "", false},
+	{"import", "file", "", false},
+	{"show overview", "", "", false},
+	{"consume", "queue", "", false},
+	{"shovel add", "name", "", true},
+}
+
+// onlyOurs lists the operations that rabbitmqadmin lacks. Its users write them in the same way.
+var onlyOurs = []string{"consume", "shovel add"}
+
+// listed holds the words that may follow "list".
+var listed = []string{
+	"nodes", "queues", "exchanges", "bindings", "connections", "channels", "consumers", "users",
+	"permissions", "vhosts", "policies", "operator_policies", "parameters", "vhost_limits",
 }
 
 // findOperation returns the operation that the words begin with, or nil, and the remaining words.
 func findOperation(words []string) (*operation, []string) {
+	if len(words) >= 2 && words[0] == "list" && slices.Contains(listed, words[1]) {
+		return &operation{spellings: "list " + words[1]}, words[2:]
+	}
 	for i := range operations {
 		for spelling := range strings.SplitSeq(operations[i].spellings, ",") {
 			if first := strings.Fields(spelling); len(words) >= len(first) && slices.Equal(words[:len(first)], first) {
@@ -80,6 +76,9 @@ func findOperation(words []string) (*operation, []string) {
 	}
 	return nil, nil
 }
+
+// name returns rabbitmqadmin's words for the operation.
+func (o *operation) name() string { return strings.Split(o.spellings, ",")[0] }
 
 // keys returns all of the operation's keys.
 func (o *operation) keys() []string { return strings.Fields(o.places + " " + o.others) }

@@ -88,7 +88,7 @@ func (p *policy) path() string {
 // settings returns the definition as flags.
 func (p *policy) settings() string {
 	table, _ := argflags.ParseObject(string(p.Definition))
-	return ui.ShellLine(argflags.Policy.Words(table))
+	return ui.ShellLine(argflags.PolicyWords(table))
 }
 
 func noSuchVhost(vhost string, err error) error {

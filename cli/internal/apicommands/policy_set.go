@@ -146,7 +146,7 @@ func droppedSettings(old, p *policy) string {
 	dropped, _ := argflags.ParseObject(string(old.Definition))
 	kept, _ := argflags.ParseObject(string(p.Definition))
 	maps.DeleteFunc(dropped, func(key string, _ any) bool { return kept[key] != nil })
-	return ui.ShellLine(argflags.Policy.Words(dropped))
+	return ui.ShellLine(argflags.PolicyWords(dropped))
 }
 
 // policyResult is a policy that was set, with the names of the objects that it applies to.

@@ -98,7 +98,7 @@ func (t Target) Read(c *cli.Context) (amqp.Table, error) {
 		}
 	}
 	for _, f := range flags {
-		if t.lacks(table, f) {
+		if f.Needs != "" && table[f.Needs] == nil && !t.isPolicy() { // The queue's own arguments may complete a policy.
 			return nil, exit.Usagef("--%s needs --%s", f.Flag, catalogue.Named(f.Needs).Flag)
 		}
 	}
@@ -108,12 +108,6 @@ func (t Target) Read(c *cli.Context) (amqp.Table, error) {
 		}
 	}
 	return table, nil
-}
-
-// lacks reports whether the table lacks the argument that a flag needs. A policy lacks nothing, because
-// the queue's own arguments may complete it.
-func (t Target) lacks(table amqp.Table, f boundFlag) bool {
-	return !t.isPolicy() && f.Needs != "" && table[f.Needs] == nil
 }
 
 // read returns the flag's value, in the unit and type that the broker expects.

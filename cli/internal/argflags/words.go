@@ -18,16 +18,16 @@ func ParseObject(text string) (amqp.Table, bool) {
 	return table, is && err == nil
 }
 
-// Words returns the flags from which Read makes the table. The words are not quoted for a shell.
-func (t Target) Words(table amqp.Table) (words []string) {
+// PolicyWords returns the flags from which Policy.Read makes the table. The words are not quoted for a shell.
+func PolicyWords(table amqp.Table) (words []string) {
 	rest := maps.Clone(table)
-	for _, f := range t.flags() {
-		if written := f.words(table[f.key]); written != nil && !t.lacks(table, f) {
+	for _, f := range Policy.flags() {
+		if written := f.words(table[f.key]); written != nil {
 			words = append(words, written...)
 			delete(rest, f.key)
 		}
 	}
-	return append(words, TableWords("arg", rest)...)
+	return append(words, argWords(rest)...)
 }
 
 // words returns the flag with the value, or nil if the flag can't express the value.
@@ -39,31 +39,31 @@ func (f *boundFlag) words(value any) []string {
 		}
 	case int64:
 		if kind.IsNumber() && f.checkRange(v) == nil {
-			return FlagWords(f.Flag, f.format(v))
+			return flagWords(f.Flag, f.format(v))
 		}
 	case string:
 		if !kind.IsNumber() && kind != catalogue.Boolean && f.checkText(v) == nil {
-			return FlagWords(f.Flag, v)
+			return flagWords(f.Flag, v)
 		}
 	}
 	return nil
 }
 
-// TableWords returns the flags from which ParseTable makes the table.
-func TableWords(flag string, table amqp.Table) (words []string) {
+// argWords returns the --arg flags from which ParseTable makes the table.
+func argWords(table amqp.Table) (words []string) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		text, isText := table[name].(string)
 		if !isText {
 			encoded, _ := json.Marshal(table[name]) // The value came from JSON.
 			name, text = name+":", string(encoded)
 		}
-		words = append(words, FlagWords(flag, name+"="+text)...)
+		words = append(words, flagWords("arg", name+"="+text)...)
 	}
 	return words
 }
 
-// FlagWords returns a flag with its value. A value that looks like a flag is joined to its flag.
-func FlagWords(flag, value string) []string {
+// flagWords returns a flag with its value. A value that looks like a flag is joined to its flag.
+func flagWords(flag, value string) []string {
 	if strings.HasPrefix(value, "-") {
 		return []string{"--" + flag + "=" + value}
 	}
