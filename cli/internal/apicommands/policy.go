@@ -101,8 +101,12 @@ func policyList(ctx context.Context, c *cli.Context, a *api.Client) error {
 		if c.Bool("operator") && !operator {
 			continue
 		}
-		var list []policy
-		if err := a.Get(ctx, (&policy{Vhost: c.String("vhost"), Operator: operator}).path(), &list); err != nil {
+		var list []struct {
+			policy
+			FormerRules bool `json:"former_rules"`
+		}
+		path := (&policy{Vhost: c.String("vhost"), Operator: operator}).path()
+		if err := a.Get(ctx, path+"?former_rules=true", &list); err != nil {
 			if c.String("vhost") != "" {
 				return noSuchVhost(c.String("vhost"), err)
 			}
@@ -110,7 +114,11 @@ func policyList(ctx context.Context, c *cli.Context, a *api.Client) error {
 		}
 		for _, p := range list {
 			p.Operator = operator
-			all = append(all, p)
+			all = append(all, p.policy)
+			if p.FormerRules {
+				ui.Say(c, `note: the %s %q in vhost %q keeps the rules of release 0.3.0: `+
+					`see "Policies from earlier releases" in docs/compatibility.md`, p.kind(), p.Name, p.Vhost)
+			}
 		}
 	}
 	slices.SortStableFunc(all, func(a, b policy) int { return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name)) })

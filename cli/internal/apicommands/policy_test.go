@@ -123,6 +123,17 @@ func TestPoliciesAreSetListedAndDeleted(t *testing.T) {
 	clitest.Run(t, "", "policy", "set", "p", "", "--ttl", "1s").Want(t, exit.Usage, "the pattern is empty")
 }
 
+func TestPolicyListNamesThePoliciesWithFormerRules(t *testing.T) {
+	api := clitest.FakeAPI(t, map[string]string{
+		"/api/policies":          `[{"vhost":"/","name":"old","definition":{},"former_rules":true},{"vhost":"/","name":"new","definition":{}}]`,
+		"/api/operator-policies": `[]`,
+	})
+	r := clitest.Run(t, "", "policy", "list", "--json", "--api", api).Want(t, exit.OK, `policy "old" in vhost "/" keeps the rules`)
+	if strings.Contains(r.Stderr, `"new"`) || strings.Contains(r.Stdout, "rules") || !strings.Contains(r.Stdout, `"old"`) {
+		t.Errorf("want a note about the old policy only, and only on standard error; got %s and %s", r.Stdout, r.Stderr)
+	}
+}
+
 func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 	run := startShell(t)
 	for name, flags := range map[string]string{

@@ -59,7 +59,14 @@ func newPolicyView(p *topology.Policy) apitypes.Policy {
 func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
 	mayAccess := viewerOf(r).cachedMayAccess()
 	list := filter(read(s.topology, (*topology.State).Policies), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
-	writeList(w, r, list, func(p *topology.Policy) string { return p.Name }, newPolicyView)
+	type marked struct {
+		apitypes.Policy
+		FormerRules bool `json:"former_rules,omitempty"`
+	}
+	asked := r.URL.Query().Get("former_rules") == "true" // RabbitMQ's tools would print a field that they don't know.
+	writeList(w, r, list, func(p *topology.Policy) string { return p.Name }, func(p *topology.Policy) marked {
+		return marked{newPolicyView(p), asked && p.HasFormerRules()}
+	})
 }
 
 func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {

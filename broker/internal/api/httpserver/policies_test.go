@@ -21,6 +21,7 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	})
 	play(t, s, "looker", []exchange{
 		{"GET", "policies", "", 200, "[" + view + "]"},
+		{"GET", "policies?former_rules=true", "", 200, `"priority":2,"former_rules":true}]`},
 		{"PUT", "policies/%2f/p", body, 401, "Not policymaker user"},
 		{"DELETE", "policies/%2f/p", "", 401, "Not policymaker user"},
 	})
