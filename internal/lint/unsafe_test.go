@@ -12,6 +12,7 @@ var mayUseUnsafe = map[string]string{
 
 // mayReflect lists the packages that may use package reflect for more than DeepEqual, and why.
 var mayReflect = map[string]string{
+	"tables":     "converts the tables of any codec",
 	"httpserver": "converts between AMQP tables and JSON",
 	"protobuf":   "creates messages of the caller's type",
 }

@@ -128,7 +128,7 @@ func (a *Argument) derive() {
 
 // All returns the table, with the most used settings first. The caller must not change it.
 var All = sync.OnceValue(func() (rows []*Argument) {
-	for _, a := range slices.Concat(usual(), features(), placement(), ignored()) {
+	for _, a := range slices.Concat(usual(), delivery(), features(), routing(), placement(), ignored()) {
 		a.derive()
 		rows = append(rows, &a)
 	}

@@ -59,7 +59,12 @@ func usual() []Argument {
 		PolicyKey: "expires", OperatorPolicy: true, PolicyRefusal: notValid + "queue expiry",
 		Title: "Queue expiry", Help: "The queue and its messages are deleted after the queue has been unused this long.",
 		Flag: "expires", Usage: "delete the queue after it has been unused for `TIME`",
-	}, {
+	}}
+}
+
+// delivery returns the common settings that decide who gets a message.
+func delivery() []Argument {
+	return []Argument{{
 		Name: "x-delivery-limit", Quorum: Compared, Kind: Count, Min: -1, Traits: Limit | AnyValue,
 		PolicyKey: "delivery-limit", OperatorPolicy: true, PolicyRefusal: notValid + "delivery limit",
 		Title: "Delivery limit", Help: "A message is dead-lettered or dropped after this many redeliveries. -1 sets no limit.",
@@ -88,7 +93,7 @@ func usual() []Argument {
 	}}
 }
 
-// features returns the settings of retries, deduplication, federation and the special exchanges.
+// features returns the settings of retries, ack quorums, order by key and deduplication.
 func features() []Argument {
 	return []Argument{{
 		Name: "x-delayed-retry-type", Classic: Taken, Quorum: Taken, Kind: Choice, Traits: Warned | OnceIgnored,
@@ -150,7 +155,12 @@ func features() []Argument {
 		PolicyKey: "deduplication-header", PolicyRefusal: notValid + "name of a deduplication header",
 		Title: "Deduplication header", Help: "Deduplication reads the key from this header instead of x-deduplication-header.",
 		Flag: "deduplication-header", Usage: "read the key from `HEADER`",
-	}, {
+	}}
+}
+
+// routing returns the settings of the special exchanges and of federation.
+func routing() []Argument {
+	return []Argument{{
 		Name: "x-delayed-type", Exchange: "x-delayed-message", Kind: Choice, Traits: Warned,
 		Choices: []string{
 			"direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random",
