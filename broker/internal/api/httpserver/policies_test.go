@@ -1,6 +1,11 @@
 package httpserver
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
@@ -21,7 +26,6 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	})
 	play(t, s, "looker", []exchange{
 		{"GET", "policies", "", 200, "[" + view + "]"},
-		{"GET", "policies?former_rules=true", "", 200, `"priority":2,"former_rules":true}]`},
 		{"PUT", "policies/%2f/p", body, 401, "Not policymaker user"},
 		{"DELETE", "policies/%2f/p", "", 401, "Not policymaker user"},
 	})
@@ -37,5 +41,18 @@ func TestPolicyRoutesCheckUserRights(t *testing.T) {
 		{"GET", "operator-policies", "", 200, "[]"},
 		{"DELETE", "policies/%2f/p", "", 204, ""},
 		{"DELETE", "policies/%2f/p", "", 404, nothing},
+	})
+}
+
+func TestPoliciesWithFormerRulesAreMarkedOnlyOnRequest(t *testing.T) {
+	f := newFake()
+	old := topology.Policy{Vhost: "/", Name: "p", ApplyTo: "all", Definition: amqp.Table{"overflow": "drop-head"}}
+	op, _ := topology.AppendPutPolicy(nil, &old)
+	f.must(op)
+	play(t, newServer(f), "guest", []exchange{
+		{"GET", "policies", "", 200, `"priority":0}]`},
+		{"GET", "policies?former_rules=true", "", 200, `"priority":0,"former_rules":true}]`},
+		{"PUT", "policies/%2f/p", `{"pattern":"","definition":{"overflow":"drop-head"},"priority":1}`, 204, ""},
+		{"GET", "policies?former_rules=true", "", 200, `"priority":1}]`},
 	})
 }
