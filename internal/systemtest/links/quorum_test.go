@@ -7,6 +7,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -72,6 +74,36 @@ func TestRestartsOfAWaitingShovelCountAgainstOneMessage(t *testing.T) {
 		if count, _ := expect(t, deliveries, body).Headers["x-delivery-count"].(int64); i > 0 && count > 0 {
 			t.Errorf("message %s has used up %d deliveries, want none", body, count)
 		}
+	}
+}
+
+func TestRestartsOfAShovelWithoutARouteCountAgainstTwoMessages(t *testing.T) {
+	t.Parallel()
+	for name, source := range map[string]string{
+		"AMQP 0-9-1": `"src-queue":"jobs"`,
+		"AMQP 1.0":   `"src-protocol":"amqp10","src-address":"/amq/queue/jobs"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			theirs, ours := onRabbitMQ(t), onMirrorMQ(t)
+			if name == "AMQP 1.0" && peer.Major() != "4" {
+				systemtest.Impossible(t, "the test needs RabbitMQ 4")
+			}
+			_, err := theirs.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
+			must(t, err)
+			theirs.publish("", "jobs", numbered("j", 20)...)
+			// The first run takes all messages, and each later run takes two. RabbitMQ delivers those in turn.
+			for i, ready := range []int{0, 18, 18, 18, 18} {
+				ours.putParameter("shovel", "s", `{"src-uri":%q,%s,"dest-uri":%q,"dest-exchange":"amq.direct","dest-exchange-key":"k%d"}`,
+					theirs.uri(), source, ours.uri(), i)
+				ours.awaitAnswer("links/VHOST", fmt.Sprintf("the key 'k%d' to no queue", i), true)
+				ours.awaitAnswer("links/VHOST", "has the delivery count 1,", i > 0)
+				wait.For(t, fmt.Sprint(ready, " ready messages in run ", i), func() bool { return theirs.ready("jobs") == ready })
+			}
+			ours.declareQueue("jobs")
+			must(t, ours.channel.QueueBind("jobs", "k4", "amq.direct", false, nil))
+			wait.For(t, "all 20 messages", func() bool { return ours.ready("jobs") == 20 })
+		})
 	}
 }
 

@@ -15,6 +15,7 @@ type message struct {
 	dropped  bool         // true if Pump.Rewrite has dropped the message
 	confirm  confirmation // nil if the message is not published
 	returned bool
+	settled  bool   // its ack is prepared or sent
 	returns  int64  // the delivery count, if the source would raise it for this link
 	unfit    string // why the destination can never take the message, or ""
 	isAside  bool   // see pump_aside.go
@@ -63,8 +64,8 @@ type source interface {
 	// consume starts a consumer. The result is closed after the consumer's last message. For a
 	// trial, the source may deliver only one message at a time, until widen is called.
 	consume(prefetch int, trial bool) (<-chan *message, error)
-	// widen ends a trial. REQUIRES: it is called once, and the pump holds the trial's message unacked.
-	widen() error
+	// widen ends a trial, or extends it by a second message. REQUIRES: the trial's latest message is unacked.
+	widen(byOne bool) error
 	// cancel asks the broker to end the consumer.
 	cancel()
 	// cancelled returns the error for a consumer that the broker has ended.

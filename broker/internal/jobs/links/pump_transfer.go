@@ -37,6 +37,7 @@ type transfer struct {
 	kept       int             // messages of earlier consumers that stay unacked
 	cancelling bool
 	onTrial    bool       // see pump_trial.go
+	tried      *message   // the message that fills the trial's consumer, or nil
 	flight     []*message // in the order of publishing
 	refused    []*message // Invariant: older than all of t.incoming and newer than all of t.flight, unless they were set aside.
 	alone      *message   // the last published message, if no other was in flight
@@ -89,7 +90,7 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 	if t.credit == 0 { // Only the messages that were set aside are missing from the limit.
 		return t.sleep(ctx, nil)
 	}
-	t.onTrial = t.cautious && !t.proven && t.credit > 1 && t.kept == 0
+	t.onTrial, t.tried = t.cautious && !t.proven && t.credit > 1, nil
 	if t.incoming, err = t.from.consume(t.credit, t.onTrial); err != nil {
 		return atSource(err)
 	}
@@ -158,6 +159,9 @@ func (t *transfer) step(ctx context.Context) error {
 			batch[i] = <-incoming
 		}
 		t.unacked += len(batch)
+		if t.onTrial {
+			t.tried = m
+		}
 		return t.publish(batch)
 	case <-until:
 		t.prepareCancel()
@@ -271,6 +275,7 @@ func (t *transfer) settle(m *message, isOldest bool) {
 	} else {
 		t.acks = append(t.acks, ack{m.tag, isOldest})
 	}
+	m.settled = true
 	t.settled++
 	t.from.release(m)
 	if !m.dropped {

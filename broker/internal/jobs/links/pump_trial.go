@@ -14,21 +14,25 @@ import (
 // can't keep its messages through its own restart, or through the source's consumer timeout. So at such a
 // source a pump begins with a trial: it takes one message, and more only once the destination has stored one.
 
-// trialSuffix ends the tag of the consumer that takes the first message.
-const trialSuffix = " (first message)"
-
-// endTrial lets the source deliver the full prefetch, unless the destination may still refuse everything. A
-// message that was set aside also ends the trial, because it must not stop the others. endTrial runs before
-// acks are sent, so no delivery of the trial is on its way.
+// endTrial lets the source deliver more, unless the destination may still refuse everything. It runs before
+// acks are sent. So the trial's consumer is full, and no delivery is on its way to it.
+//
+// A message that is set aside must not stop the others, but the pump can only pass it by holding more. If the
+// source has never counted that message, the full prefetch costs the later messages one delivery at most. If it
+// has, the pump takes only a second message. Otherwise the restarts would use up the limit of them all.
 func (t *transfer) endTrial() error {
-	if !t.onTrial || t.cancelling || t.cancelAt != nil || t.incoming == nil || t.from.isFull() {
+	m := t.tried
+	if m != nil && m.settled {
+		t.tried = nil // Its ack makes room for the next delivery.
+	}
+	if m == nil || t.cancelling || t.cancelAt != nil || t.incoming == nil || t.from.isFull() {
 		return nil
 	}
-	if t.proven && t.settled > 0 || t.aside.count > 0 && !t.deniesAll() {
-		t.onTrial, t.lastAck = false, time.Now() // Deliveries follow, as after an ack.
-		return atSource(t.from.widen())
+	if !t.proven && (!m.isAside || t.deniesAll() || m.returns > 0 && t.aside.count > 1) {
+		return nil
 	}
-	return nil
+	t.onTrial, t.tried, t.lastAck = !t.proven && m.returns > 0, nil, time.Now() // Deliveries follow, as after an ack.
+	return atSource(t.from.widen(t.onTrial))
 }
 
 // deniesAll reports whether the destination denies the only exchange that the pump publishes to.
@@ -50,7 +54,7 @@ func (c *consumer) consumeFirst() (<-chan amqp.Delivery, error) {
 	}
 	arguments := amqp.Table{"x-priority": int32(0)}
 	maps.Copy(arguments, c.pump.ConsumerArguments)
-	deliveries, err := c.subscribe(c.tag[:min(len(c.tag), maxName-len(trialSuffix))]+trialSuffix, 1, arguments)
+	deliveries, err := c.subscribe(c.trialTag("first"), 1, arguments)
 	if err == nil || c.failure() == nil || c.reason == nil || c.reason.Code != amqp.PreconditionFailed {
 		return deliveries, err
 	}
@@ -61,25 +65,37 @@ func (c *consumer) consumeFirst() (<-chan amqp.Delivery, error) {
 	return nil, err
 }
 
+// trialTag returns the tag of a consumer that takes one message.
+func (c *consumer) trialTag(nth string) string {
+	suffix := " (" + nth + " message)"
+	return c.tag[:min(len(c.tag), maxName-len(suffix))] + suffix
+}
+
 // widen replaces the trial's consumer, because a consumer's prefetch can't change. It starts the new
 // consumer first. Otherwise the source would delete an auto-delete queue.
-func (c *consumer) widen() error {
-	first, prefetch := c.currentTag, c.fullPrefetch
-	if prefetch == 0 {
-		return nil
-	}
+func (c *consumer) widen(byOne bool) error {
 	if c.pump.Limit > 0 {
-		prefetch-- // The first message counts towards the limit.
+		c.fullPrefetch-- // The trial's message counts towards the limit.
 	}
-	deliveries, err := c.subscribe(c.tag, prefetch, c.pump.ConsumerArguments)
+	former, tag, prefetch := c.currentTag, c.tag, c.fullPrefetch
+	if prefetch <= 0 {
+		return nil
+	} else if byOne {
+		tag, prefetch = c.trialTag("second"), 1
+	}
+	deliveries, err := c.subscribe(tag, prefetch, c.pump.ConsumerArguments)
 	if err != nil {
 		return err
 	}
 	c.deliveries <- deliveries
-	return c.explain(c.Cancel(first, true))
+	return c.explain(c.Cancel(former, true))
 }
 
-func (r *receiver) widen() error {
+func (r *receiver) widen(byOne bool) error {
+	if byOne {
+		r.restOfCredit--
+		return r.giveCredit(1)
+	}
 	return r.giveCredit(r.restOfCredit)
 }
 
@@ -96,5 +112,6 @@ func (m *message) risk() string {
 	if m.returns == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; a waiting message has the delivery count %d, and the source drops it above its queue's delivery limit", m.returns)
+	return fmt.Sprintf("; a waiting message has the delivery count %d, and the source drops it above its queue's delivery limit"+
+		"; two such messages can stop all others", m.returns)
 }

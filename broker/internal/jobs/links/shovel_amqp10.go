@@ -213,6 +213,9 @@ func (r *receiver) admit(received *amqp10.Message) *message {
 		return r.pump.admit(&d, new(once))
 	})
 	m.original = received
+	if received.Header != nil {
+		m.returns = int64(received.Header.DeliveryCount)
+	}
 	r.socket.hold(m.size)
 	return m
 }

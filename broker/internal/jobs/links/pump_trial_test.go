@@ -1,0 +1,139 @@
+package links
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// countingQueue is a source that counts each return of a message, and keeps the order.
+type countingQueue struct {
+	source
+	keys           []string // the routing key of each message, or "" once the message is acked
+	counts         []int64
+	out            chan *message
+	prefetch, next int
+}
+
+func (q *countingQueue) deliver(n int) {
+	for ; n > 0 && q.next < len(q.keys); q.next++ {
+		if key := q.keys[q.next]; key != "" {
+			q.out <- &message{tag: uint64(q.next), out: Outgoing{Exchange: "x", Key: key}, returns: q.counts[q.next]}
+			q.counts[q.next]++
+			n--
+		}
+	}
+}
+
+func (q *countingQueue) consume(prefetch int, trial bool) (<-chan *message, error) {
+	q.out, q.prefetch, q.next = make(chan *message, len(q.keys)), prefetch, 0
+	return q.out, q.widen(trial)
+}
+
+func (q *countingQueue) widen(byOne bool) error {
+	if byOne {
+		q.deliver(1)
+	} else {
+		q.deliver(q.prefetch)
+	}
+	return nil
+}
+
+func (q *countingQueue) ack(acks []ack) error {
+	for _, a := range acks {
+		if q.keys[a.tag] = ""; a.multiple {
+			clear(q.keys[:a.tag])
+		}
+	}
+	return nil
+}
+
+func (*countingQueue) check() error            { return nil }
+func (*countingQueue) release(*message)        {}
+func (*countingQueue) isFull() bool            { return false }
+func (*countingQueue) exactlyOnce() bool       { return false }
+func (*countingQueue) failed() <-chan struct{} { return nil }
+func (*countingQueue) failure() error          { return nil }
+func (*countingQueue) close(bool) error        { return nil }
+
+// keyedDestination stores a message with the key "good", nacks one with the key "full", and
+// lacks the exchange for the key "denied". It returns the other messages.
+type keyedDestination struct {
+	destination
+	returned bool
+	closed   error
+}
+
+func (d *keyedDestination) publish(batch []*message) error {
+	for _, m := range batch {
+		if m.out.Key == "denied" {
+			d.closed = amqp.ErrClosed
+			return d.closed
+		}
+		a := &answer{done: make(chan struct{}), acked: m.out.Key != "full"}
+		close(a.done)
+		m.confirm, m.returned = a, a.acked && m.out.Key != "good"
+		d.returned = d.returned || m.returned
+	}
+	return nil
+}
+
+func (d *keyedDestination) takeReturns([]*message) (string, error) {
+	d.returned = false
+	return "no route", nil
+}
+
+func (d *keyedDestination) hasReturns() bool      { return d.returned }
+func (*keyedDestination) unfit(*message) string   { return "" }
+func (*keyedDestination) mayRefuse(*message) bool { return false }
+func (*keyedDestination) failed() <-chan struct{} { return nil }
+func (d *keyedDestination) failure() error        { return d.closed }
+func (*keyedDestination) refusal() *amqp.Error    { return &amqp.Error{Code: amqp.NotFound} }
+func (d *keyedDestination) reopen() (bool, error) { d.closed = nil; return false, nil }
+
+func TestRestartsCountAgainstAtMostTwoMessages(t *testing.T) {
+	for _, c := range []struct {
+		name, keys string
+		before     int64  // the count that each message has at the start
+		want       string // after three attempts: the count of each message, or - if it has passed
+	}{
+		{"a full destination", "full full full full", 0, "3 0 0 0"},
+		{"no route at all", "a a a a", 0, "3 3 1 1"},
+		{"no route for many keys", "a b c d", 0, "3 3 1 1"},
+		{"no route, after an earlier return", "a b c d", 1, "4 4 1 1"},
+		{"a missing exchange", "denied denied denied denied", 0, "3 3 1 1"},
+		{"one counted message stops no other", "a good good good", 1, "4 - - -"},
+		{"new messages stop no other", "a b c good", 0, "3 3 1 -"},
+		{"two counted messages stop the others", "a b good good", 1, "4 4 1 1"},
+		{"a stored message ends the trial once", "a good b c", 1, "4 - 4 2"},
+		{"a full queue behind a missing route", "a full full full", 1, "4 4 1 1"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q := &countingQueue{keys: strings.Fields(c.keys), counts: []int64{c.before, c.before, c.before, c.before}}
+			for range 3 {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				a := &Attempt{Config: &Config{Logger: slog.New(slog.DiscardHandler)}}
+				p := &Pump{Prefetch: 10, cautious: true, redial: func(context.Context) (destination, error) { return nil, amqp.ErrClosed }}
+				if err := p.transfer(ctx, a, q, &keyedDestination{}); ctx.Err() == nil {
+					t.Errorf("%s: the pump has ended early: %v", c.name, err)
+				}
+				cancel()
+			}
+			got := strings.Fields(strings.Trim(fmt.Sprint(q.counts), "[]"))
+			for i, key := range q.keys {
+				if key == "" {
+					got[i] = "-"
+				}
+			}
+			if got := strings.Join(got, " "); got != c.want {
+				t.Errorf("%s: the delivery counts are %q, want %q", c.name, got, c.want)
+			}
+		})
+	}
+}
