@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -118,6 +119,45 @@ func TestTheFinishRefusesALinkThatItCannotTakeOver(t *testing.T) {
 	testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "another vhost")
 }
 
+func TestTheFinishLeavesAShovelThatReadsAnExchange(t *testing.T) {
+	t.Parallel()
+	for name, count := range map[string]string{"endless": `"never"`, "counted": "100"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startSides(t)
+			bt.Request(t, s.old, bt.Guest, "PUT", "parameters/shovel/%2f/tap", `{"value":{"src-uri":"amqp://","src-exchange":"amq.fanout",
+				"dest-uri":"amqp://","dest-queue":"b","src-delete-after":`+count+`}}`, 201)
+			awaitLinks(t, s.old, "tap running")
+			report := bt.Request(t, s.here, bt.Guest, "POST", "migration/look", s.body(), 200)
+			testsupport.ExpectText(t, "the report", report, "the finish refuses while it runs")
+			s.start()
+			s.awaitStep(apitypes.StepReady)
+			testsupport.ExpectText(t, "the refusal", bt.Request(t, s.here, bt.Guest, "POST", "migration/finish", "", 409), "durable queue")
+			s.request("finish?force=true")
+			testsupport.ExpectText(t, "the warnings", fmt.Sprint(s.awaitStep(apitypes.StepDone).Warnings), "the old broker still runs it")
+			awaitLinks(t, s.old, "tap running")
+		})
+	}
+}
+
+func TestASecondCancelKeepsTheLinksThatTheOldBrokerCannotTakeBack(t *testing.T) {
+	t.Parallel()
+	s := startSides(t)
+	s.addLinks()
+	s.finishWith(func() { bt.Dial(t, s.old.AMQPAddr().String()) })
+	s.await("a wait for the client", func(m apitypes.Migration) bool { return strings.Contains(m.Waiting, "1 client") })
+	awaitLinks(t, s.old, "")
+	bt.StopBroker(t, s.old)
+	var first sync.WaitGroup // The first request waits for some seconds.
+	defer first.Wait()
+	first.Go(func() { bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 202, 204) })
+	s.await("the advice", func(m apitypes.Migration) bool { return strings.Contains(m.Problem, "cancel again") })
+	bt.Request(t, s.here, bt.Guest, "DELETE", "migration", "", 204)
+	awaitLinks(t, s.here, "news running, in stopped")
+	bt.Request(t, s.here, bt.Guest, "DELETE", "shovels/vhost/%2f/in/restart", "", 204)
+	awaitLinks(t, s.here, "news running, in running")
+}
+
 func TestALeakedConnectionOfADeletedLinkIsNoClient(t *testing.T) {
 	t.Parallel()
 	s := startSides(t)
@@ -141,7 +181,7 @@ func TestShovelsThatWouldCircleOrCountAgainArriveStopped(t *testing.T) {
 	s := startSides(t)
 	for name, value := range map[string]string{
 		"circle":  `"src-queue":"q","dest-queue":"q","dest-uri":"amqp://guest:guest@` + s.here.AMQPAddr().String() + `"`,
-		"counted": `"src-exchange":"amq.fanout","src-delete-after":100,"dest-queue":"b","dest-uri":"amqp://"`,
+		"counted": `"src-queue":"a","src-delete-after":100,"dest-queue":"b","dest-uri":"amqp://"`,
 	} {
 		bt.Request(t, s.old, bt.Guest, "PUT", "parameters/shovel/%2f/"+name, `{"value":{"src-uri":"amqp://",`+value+`}}`, 201)
 	}

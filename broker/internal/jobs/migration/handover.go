@@ -21,10 +21,10 @@ import (
 // This file takes the old broker's shovels and federation links over. The finish does this in turn:
 //
 //  1. It stores the links in a note.
-//  2. It starts those links here that must overlap: see copier.Link.Overlaps.
+//  2. It starts the upstreams here: see copier.Link.IsUpstream.
 //  3. It waits until they run, and until the old links have emptied their queues at the upstreams.
 //  4. It deletes the links at the old broker.
-//  5. After the last drain, it starts the other shovels.
+//  5. After the last drain, it starts the shovels.
 //
 // This cluster can't simply continue with an old link's upstream queue, because RabbitMQ deletes that
 // queue when the link stops.
@@ -83,7 +83,7 @@ func (s *session) checkHandover(ctx context.Context) error {
 	h, err := s.planHandover(ctx)
 	if i := slices.IndexFunc(h.Links, func(l copier.Link) bool { return l.Stays() && !l.Idle }); i >= 0 {
 		return fmt.Errorf("the finish can't take over the %s, because %s: move that link yourself, or force the finish",
-			h.Links[i], h.Links[i].Stopped)
+			h.Links[i], h.Links[i].Obstacle())
 	} else if err == nil && len(h.Links) == 0 {
 		return errOwnLinks
 	}
@@ -115,7 +115,7 @@ func (d *driver) handOver(ctx context.Context, r *record, v *survey) error {
 	})
 }
 
-// stopOldLinks does the steps 1 to 4. If forced, it stops the plain shovels even though the other links must go on.
+// stopOldLinks does the steps 1 to 4. If forced, it stops the shovels even though the upstreams must go on.
 func (d *driver) stopOldLinks(ctx context.Context, patient, forced bool) (err error) {
 	h := d.handover()
 	if len(h.Links) == 0 {
@@ -144,7 +144,7 @@ func (d *driver) stopOldLinks(ctx context.Context, patient, forced bool) (err er
 		return err
 	}
 	for _, l := range h.Links {
-		if !l.Stays() && (unproven == nil || !l.Overlaps()) {
+		if !l.Stays() && (unproven == nil || !l.IsUpstream()) {
 			if err := d.old.DeleteParameter(ctx, l.Parameter); err != nil {
 				return err
 			}
@@ -161,14 +161,14 @@ func (d *driver) twice(ctx context.Context, check func() error) error {
 	return cmp.Or(base.Sleep(ctx, d.timing.Look), check())
 }
 
-// checkOverlap returns nil if no message is lost when the overlapping links stop at the old broker.
+// checkOverlap returns nil if no message is lost when the upstreams stop at the old broker.
 func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 	var here []apitypes.Link
 	if _, err := d.callHere(ctx, http.MethodGet, "links", nil, &here); err != nil {
 		return err
 	}
 	for _, l := range h.Links {
-		if l.Stays() || !l.Overlaps() {
+		if l.Stays() || !l.IsUpstream() {
 			continue
 		}
 		if has, err := d.old.HasParameter(ctx, l.Parameter); err != nil {
@@ -176,14 +176,11 @@ func (d *driver) checkOverlap(ctx context.Context, h *handover) error {
 		} else if !has { // An earlier attempt has stopped it.
 			continue
 		}
-		isShovel := l.Component == topology.ShovelComponent
-		mine := slices.DeleteFunc(slices.Clone(here), func(m apitypes.Link) bool {
-			return m.Vhost != l.Vhost || isShovel != (m.Kind == apitypes.LinkShovel) || cmp.Or(m.Upstream, m.Name) != l.Name
-		})
-		if i := slices.IndexFunc(mine, func(m apitypes.Link) bool { return m.State != apitypes.LinkRunning }); i >= 0 {
-			return fmt.Errorf("the %s does not run in this cluster%s", l, because(mine[i].Reason))
-		} else if isShovel && len(mine) == 0 {
-			return fmt.Errorf("the %s is missing in this cluster", l)
+		for _, m := range here {
+			isSame := m.Vhost == l.Vhost && m.Kind != apitypes.LinkShovel && cmp.Or(m.Upstream, m.Name) == l.Name
+			if isSame && m.State != apitypes.LinkRunning {
+				return fmt.Errorf("the %s does not run in this cluster%s", l, because(m.Reason))
+			}
 		}
 		if err := cmp.Or(d.old.CheckAlarms(ctx), d.checkFeeds(ctx, h, l, h.OldNames, []string{d.clusterName()})); err != nil {
 			return err
@@ -208,7 +205,7 @@ type feedQueues map[oldbroker.Feed][]upstreamQueue
 // upstreamQueues returns the existing queues of the given clusters, for each feed of an upstream.
 func (s *session) upstreamQueues(ctx context.Context, h *handover, l copier.Link, clusters []string) (feedQueues, error) {
 	feeds := slices.DeleteFunc(slices.Clone(h.Feeds), func(f oldbroker.Feed) bool { return f.Vhost != l.Vhost || f.Upstream != l.Name })
-	if len(feeds) == 0 || l.Component != topology.UpstreamComponent {
+	if len(feeds) == 0 || !l.IsUpstream() {
 		return nil, nil
 	}
 	a := &links.Attempt{ID: topology.LinkID{Vhost: l.Vhost, Kind: linkID.Kind}, Owner: s.attempt.Owner, Config: s.attempt.Config}

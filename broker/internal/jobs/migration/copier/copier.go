@@ -103,7 +103,11 @@ func (c *Copier) Preview(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	for _, l := range slices.Backward(held) {
-		old.heldBack = slices.Insert(old.heldBack, 0, l.fate())
+		fate := l.fate()
+		if l.Stays() && !l.Idle {
+			fate = l.leftOut("the finish refuses while it runs, because " + l.Obstacle())
+		}
+		old.heldBack = slices.Insert(old.heldBack, 0, fate)
 	}
 	result, err := c.importAll(ctx, old, true)
 	var all map[topology.Key]topology.Policy

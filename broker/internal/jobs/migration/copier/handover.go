@@ -50,7 +50,7 @@ func (c *Copier) parameters() (here map[topology.Key]topology.Parameter) {
 	return here
 }
 
-// StartOverlap starts those links of Config.Handover that must overlap with the old ones.
+// StartOverlap starts the upstreams of Config.Handover, beside the old ones.
 func (c *Copier) StartOverlap(ctx context.Context) error {
 	old, err := c.read(ctx)
 	if err != nil {
@@ -63,7 +63,7 @@ func (c *Copier) StartOverlap(ctx context.Context) error {
 		}
 	}
 	drop(&old.links.Parameters, func(p *topology.Parameter, _ definitions.Position) bool {
-		starts := slices.ContainsFunc(h.Links, func(l Link) bool { return l.Key() == p.Key() && l.Overlaps() && !l.Stays() })
+		starts := slices.ContainsFunc(h.Links, func(l Link) bool { return l.Key() == p.Key() && l.IsUpstream() && !l.Stays() })
 		return !starts && p.Component != topology.UpstreamSetComponent
 	})
 	_, err = c.config.Definitions.Import(ctx, old.links, definitions.Options{By: c.config.Owner, SkipInvalid: true})

@@ -37,11 +37,9 @@ func (l Link) String() string {
 	return fmt.Sprintf("%s '%s' in vhost '%s'", l.Component, l.Name, l.Vhost)
 }
 
-// Overlaps reports whether the link must start here before it stops at the old broker. That holds for a
-// link that may read an exchange, because an exchange keeps no messages. A counted shovel never starts.
-func (l Link) Overlaps() bool {
-	return l.Component == topology.UpstreamComponent || gjson.Get(l.Value, "src-exchange").Exists() && !l.isCounted()
-}
+// IsUpstream reports whether the link is a federation upstream. Such a link must start here before it stops
+// at the old broker, because it may read an exchange, and an exchange keeps no messages.
+func (l Link) IsUpstream() bool { return l.Component == topology.UpstreamComponent }
 
 // isCounted reports whether the link is a shovel that ends after a number of messages.
 func (l Link) isCounted() bool {
@@ -56,8 +54,18 @@ func (l Link) NamesConnection(name string) bool {
 	return strings.HasPrefix(name, "Federation link (upstream: "+l.Name+",")
 }
 
+// Obstacle returns why the finish must leave the link at the old broker, or "".
+func (l Link) Obstacle() string {
+	if gjson.Get(l.Value, "src-exchange").Exists() {
+		return "it reads an exchange, and would lose its temporary queue (a shovel that reads a durable queue can replace it)"
+	} else if l.IsUpstream() {
+		return l.Stopped
+	}
+	return ""
+}
+
 // Stays reports whether the finish leaves the link at the old broker.
-func (l Link) Stays() bool { return l.Overlaps() && l.Stopped != "" }
+func (l Link) Stays() bool { return l.Obstacle() != "" }
 
 // URIs returns the URIs of an upstream, or of both ends of a shovel.
 func (l Link) URIs() (uris []string) {
@@ -199,7 +207,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 	}
 	if name.Value != "" && here[name.Key()].Value == replaces {
 		// An upstream names its queue after this name. Two clusters with one name would share that queue's messages.
-		if slices.ContainsFunc(held, func(l Link) bool { return l.runsThere && l.Component == topology.UpstreamComponent }) {
+		if slices.ContainsFunc(held, func(l Link) bool { return l.runsThere && l.IsUpstream() }) {
 			warnings = slices.Insert(warnings, 0, "once the old broker's federation has stopped, take over its name and its queues at the upstreams: "+
 				"mirrormq rabbitmqctl set_cluster_name "+name.Value)
 		} else {

@@ -47,7 +47,7 @@ func (s *survey) checkDefinitions(f *findings) {
 		held = append(held, one.Kind+" "+s.label(apitypes.QueueName{Vhost: one.Vhost, Name: one.Name})+": "+one.Reason)
 	}
 	f.about(held, warning, "links", "These shovels and federation settings come at the finish, which stops them there if it can. "+
-		"A link that reads an exchange runs on both sides for some seconds, and its messages then arrive twice.",
+		"A federated exchange runs on both sides for some seconds, and its messages then arrive twice.",
 		"Check that this cluster can reach their URIs, and that no URI names the old broker. "+
 			"Before the start, delete a link that copies a queue or an exchange to its namesake in this cluster. "+
 			"After the finish, delete any queue 'federation: …' that the old broker has left at an upstream.")
