@@ -42,6 +42,7 @@ func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 		o.begin("--from", uri, "--from-api", old.brokers[0].HTTPURL(), "--dry-run").succeed()
 	}
 	linked := o.addLinks()
+	o.startFlows(linked)
 	stopResponder := o.startResponder()
 
 	o.beginAndHold(apitypes.StepMake, o.from(mover, "--yes", "--detach")...).succeed()
@@ -75,6 +76,43 @@ func TestThreeNodesWithLinksLoseOneNodeInEachStep(t *testing.T) {
 	o.awaitFlow()
 	o.checkLinks(linked, done)
 	o.finish(newSide)
+}
+
+func TestACancelGivesRabbitMQItsLinksBack(t *testing.T) {
+	systemtest.Suite(t)
+	t.Parallel()
+	ours := launch.MirrorMQ{Binary: systemtest.Binary(t)}
+	old := startSiteWith(t, peer.RabbitMQ(t), launch.Config{Plugins: busyCluster.Plugins}, 1).addUsers()
+	o := newOperator(t, old, startSite(t, ours, 1))
+	o.sites, o.options = append(o.sites, startSite(t, ours, 1).addUsers()), shortWaits
+	old.addVhost("/")
+	linked := o.addLinks()
+	old.put("parameters/shovel/%2F/tap", `{"value":{"src-uri":"amqp://","src-exchange":"amq.fanout","dest-uri":"amqp://","dest-queue":"tap"}}`)
+	o.begin(o.from(mover, "--yes")...).succeed()
+	if c := o.begin("--finish"); c.wait() != 8 || !strings.Contains(c.output(), "it reads an exchange") {
+		t.Fatalf("--finish says %s, want a refusal because of the shovel tap", c.output())
+	}
+	must(t, systemtest.API{URL: old.running().HTTPURL()}.Call(t.Context(), "DELETE", "/api/parameters/shovel/%2F/tap", "", nil))
+
+	o.beginAndHold(apitypes.StepFinish, "--finish", "--detach").succeed()
+	o.with(oldSide, "/", func(*amqp091.Channel) error { // This client holds the finish up after the handover.
+		wait.Within(t, patience, "the client", func() error { return errorUnless(strings.Contains(old.get("connections"), `"user":"app"`)) })
+		o.gate.open()
+		wait.Within(t, patience, "the lock-out", func() error { return errorUnless(strings.Contains(old.get("user-limits"), "app")) })
+		if left := old.get("parameters"); strings.Contains(left, "uri") {
+			t.Errorf("the old broker has the parameters %s after the handover, want no link", left)
+		}
+		o.note("the command says:\n%s", o.begin("--cancel").succeed())
+		return nil
+	})
+	wait.Within(t, patience, "the end of the links and their queue in the new cluster", func() error {
+		links, queues := o.sites[newSide].get("links"), o.sites[partnerSide].get("queues?columns=name")
+		if strings.Contains(links, "name") || strings.Count(queues, "federation:") != 1 || !strings.Contains(queues, `east"`) {
+			return fmt.Errorf("the cluster has the links %s, and the partner has the queues %s", links, queues)
+		}
+		return nil
+	})
+	o.startFlows(linked)
 }
 
 func errorUnless(holds bool) error {
@@ -111,8 +149,8 @@ func (o *operator) expectRefusedFinish() {
 	}
 }
 
-// addLinks gives the old broker a shovel from the partner, a shovel to it, and a federated exchange. A
-// live flow passes through each.
+// addLinks gives the old broker a shovel from the partner, a shovel to it, and a federated exchange. It
+// returns a flow for each, which has no clients yet.
 func (o *operator) addLinks() []*flow {
 	old, partner := o.sites[oldSide], o.sites[partnerSide]
 	old.put("cluster-name", `{"name":"east"}`)
@@ -137,13 +175,16 @@ func (o *operator) addLinks() []*flow {
 	wait.Within(o.t, patience, "the link's binding", func() error {
 		return errorUnless(strings.Contains(partner.get("exchanges/news/work/bindings/source"), "federation: work"))
 	})
-	for _, f := range linked {
+	return linked
+}
+
+func (o *operator) startFlows(flows []*flow) {
+	for _, f := range flows {
 		o.flows = append(o.flows, f)
 		o.start(f, publisher, f.sides[publisher])
 		o.start(f, consumer, f.sides[consumer])
 	}
 	o.awaitFlow()
-	return linked
 }
 
 // checkLinks checks that only the new cluster has the links, and that they have passed every message.
