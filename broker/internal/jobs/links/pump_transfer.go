@@ -84,7 +84,8 @@ func (p *Pump) transfer(ctx context.Context, a *Attempt, from source, to destina
 
 // consume runs one consumer, until the consumer has ended and all its messages are acked or set aside.
 func (t *transfer) consume(ctx context.Context) (err error) {
-	if t.credit, t.kept, t.cancelling = t.attempt.fit(t.prefetch()), t.aside.count, false; t.Limit > 0 {
+	t.credit, t.kept, t.cancelling = t.attempt.fit(t.prefetch()), t.aside.count, false
+	if t.Limit > 0 {
 		t.credit = min(t.credit, t.Limit-t.Acked-t.kept)
 	}
 	if t.credit == 0 { // Only the messages that were set aside are missing from the limit.
@@ -95,7 +96,8 @@ func (t *transfer) consume(ctx context.Context) (err error) {
 		return atSource(err)
 	}
 	t.lastAck, t.cancelAt = time.Now(), nil // A new consumer causes deliveries, as an ack does.
-	if t.showState(); t.onConsume != nil {
+	t.showState()
+	if t.onConsume != nil {
 		t.onConsume()
 	}
 	for t.incoming != nil || len(t.flight)+len(t.refused) > 0 || t.awaitsRoutes() {
@@ -213,11 +215,13 @@ func (t *transfer) publish(batch []*message) error {
 		if m.confirm != nil && !m.returned && !m.dropped && t.Repeat != nil {
 			t.Repeat(&m.out)
 		}
-		if m.confirm, m.returned = nil, false; m.dropped {
+		m.confirm, m.returned = nil, false
+		if m.dropped {
 			m.confirm = confirmed
 		}
 	}
-	if t.flight, t.alone = append(t.flight, batch...), nil; len(t.flight) == 1 {
+	t.flight, t.alone = append(t.flight, batch...), nil
+	if len(t.flight) == 1 {
 		t.alone = batch[0]
 	}
 	if err := t.from.check(); err != nil {
@@ -236,14 +240,14 @@ func (t *transfer) publish(batch []*message) error {
 
 // collectConfirms settles the oldest messages in flight, as far as they are confirmed.
 func (t *transfer) collectConfirms(ctx context.Context) error {
-	n, nacked := 0, false
-	for n < len(t.flight) && !nacked && base.IsClosed(t.flight[n].confirm.Done()) {
-		if nacked = !t.flight[n].confirm.Acked(); !nacked {
-			n++
+	n := 0
+	for ; n < len(t.flight) && base.IsClosed(t.flight[n].confirm.Done()); n++ {
+		if !t.flight[n].confirm.Acked() {
+			return t.backOff(ctx)
 		}
 	}
 	// Look for returns only after the confirms, since a return arrives before its confirm.
-	if nacked || t.to.hasReturns() {
+	if t.to.hasReturns() {
 		return t.backOff(ctx)
 	}
 	if n == 0 {
