@@ -106,7 +106,7 @@ func (c *Client) submitAndWait(ctx context.Context, s *Submission) (raftgroup.Ou
 	case o := <-answered:
 		return o, o.Err
 	case <-ctx.Done():
-		c.withdraw(s)
+		c.Withdraw(s)
 		return raftgroup.Outcome{}, ctx.Err()
 	}
 }

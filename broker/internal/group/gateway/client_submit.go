@@ -190,8 +190,8 @@ func (c *Client) submission(term, seq uint64) *Submission {
 	return c.mu.unconfirmed[seq-c.mu.firstSeq]
 }
 
-// withdraw drops a pending submission whose caller has stopped waiting.
-func (c *Client) withdraw(s *Submission) {
+// Withdraw drops a pending submission whose caller has stopped waiting.
+func (c *Client) Withdraw(s *Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// If the Client was already stopped when Submit was called, s never got a sequence number.

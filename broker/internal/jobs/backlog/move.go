@@ -104,7 +104,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
 		return nil, err
 	}
-	j := &moveJob{Store: s, user: move.User}
+	j := &moveJob{Store: s, user: move.User, arrivals: make(map[*topology.Queue][]arrival)}
 	s.Metadata.View(func(state *topology.State) {
 		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
 	})

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -18,7 +18,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // moveJob moves a set of claimed messages, which consumers can't get during the move. The job runs to
@@ -30,8 +29,9 @@ type moveJob struct {
 	group    *queuegroup.Group
 	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
-	term     uint64 // the term in which the messages were claimed
-	died     int    // the number of messages that a full target queue dead-lettered
+	term     uint64                        // the term in which the messages were claimed
+	died     int                           // the number of messages that a full target queue dead-lettered
+	arrivals map[*topology.Queue][]arrival // by target queue
 	result
 }
 
@@ -42,10 +42,10 @@ type result struct {
 	err                      error
 }
 
-// batch holds the messages for one group.
-type batch struct {
-	submission gateway.Submission
-	letters    []*letter // one for each op; only the id and the target queue are set
+// arrival is the result of enqueuing one message.
+type arrival struct {
+	id   entry.MessageID
+	code queue.Code
 }
 
 // errStops is returned when the broker stops while messages are in flight. After that, the broker
@@ -77,62 +77,42 @@ func (j *moveJob) run() result {
 // publish enqueues the messages in their target queues, and returns the ids that may be removed
 // from the source queue.
 func (j *moveJob) publish() ([]entry.Range, error) {
-	batches, err := j.buildBatches()
-	if err != nil {
+	quorums := queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum)
+	p := republish.New(republish.Config{Gateways: j.Gateways, Window: maxBatch, Quorums: &quorums})
+	if err := j.addLetters(p); err != nil {
 		return nil, err
 	}
-	type answer struct {
-		*batch
-		raftgroup.Outcome
-	}
-	answers := make(chan answer, len(batches))
-	for group, b := range batches {
-		b.submission.Done = func(outcome raftgroup.Outcome) { answers <- answer{b, outcome.Clone()} }
-		j.Gateways.Get(group).Submit(&b.submission)
+	err := p.Flush(j.Context) // Submissions have their own timeout.
+	if j.Context.Err() != nil {
+		return nil, errStops
 	}
 	var removable []entry.MessageID
-	for range batches {
-		select {
-		case a := <-answers: // Submissions have their own timeout.
-			arrived, arriveErr := j.arrived(a.letters, &a.Outcome)
-			removable, err = append(removable, arrived...), errors.Join(err, arriveErr)
-		case <-j.Context.Done():
-			return nil, errStops
-		}
+	for to, arrivals := range j.arrivals {
+		arrived, arriveErr := j.arrived(to, arrivals)
+		removable, err = append(removable, arrived...), errors.Join(err, arriveErr)
 	}
 	return idRanges(removable), err
 }
 
-// arrived counts the outcomes of a batch, and returns the ids that may be removed from the source
-// queue.
-func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (removable []entry.MessageID, err error) {
-	if outcome.Err != nil {
-		return nil, outcome.Err
+// arrived counts the results of one target queue, and returns the ids that may be removed from the
+// source queue.
+func (j *moveJob) arrived(to *topology.Queue, arrivals []arrival) (removable []entry.MessageID, err error) {
+	exists, err := j.exists(to)
+	if err != nil {
+		return nil, err
 	}
-	exists := make(map[entry.QueueID]bool)
-	for _, l := range letters {
-		if _, known := exists[l.to.ID]; !known {
-			if exists[l.to.ID], err = j.exists(l.to); err != nil {
-				return nil, err
-			}
-		}
-	}
-	for i, l := range letters {
-		code := queue.OK
-		if at := slices.IndexFunc(outcome.Ops, func(r queue.OpResult) bool { return r.Op == i }); at >= 0 {
-			code = outcome.Ops[at].Code
-		}
-		switch isFull := code != queue.OK; {
-		case !exists[l.to.ID] || code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
+	for _, a := range arrivals {
+		switch {
+		case !exists || a.code == queue.NoQueue: // Check both: the queue may have been recreated after the op was applied.
 			j.homeless++
-		case isFull && !diesAgain(l.to):
-			j.refused++
-		case isFull:
+		case a.code == queue.OK:
+			removable = append(removable, a.id)
+		case diesAgain(to):
 			j.refused++
 			j.died++
-			removable = append(removable, l.id)
+			removable = append(removable, a.id)
 		default:
-			removable = append(removable, l.id)
+			j.refused++
 		}
 	}
 	return removable, nil
@@ -157,16 +137,15 @@ func diesAgain(q *topology.Queue) bool {
 	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
 }
 
-// buildBatches reads the claimed messages and builds one batch of ops for each target group.
-func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
+// addLetters reads the claimed messages and adds them to p.
+func (j *moveJob) addLetters(p *republish.Publisher) error {
 	found, err := j.group.Messages(j.Context, j.from.ID, j.claimed)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var slot slots.Slot
-	reader := j.Bodies.Reader(j.Context, &slot)
+	reader, size := j.Bodies.Reader(j.Context, &slot), 0
 	defer reader.Release()
-	batches, quorums, size := make(map[entry.GroupID]*batch), queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum), 0
 	for i, m := range found {
 		if size += int(m.Ref.Size); i > 0 && size > 2*partBytes {
 			j.next = found[i-1].ID
@@ -177,7 +156,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 			continue // The message was purged.
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		l := j.letterTo(j.from, j.to, content)
 		if l == nil {
@@ -186,18 +165,13 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 		}
 		l.id = m.ID
 		if err := j.checkRetry(l); err != nil {
-			return nil, err
+			return err
 		}
-		b := batches[l.to.Group]
-		if b == nil {
-			b = &batch{submission: gateway.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumMajority}}
-			batches[l.to.Group] = b
-		}
-		b.submission.Quorum = quorums.Stronger(b.submission.Quorum, quorums.OfQueue(l.to))
-		b.submission.Ops = l.append(b.submission.Ops, j.from)
-		b.letters = append(b.letters, &letter{id: l.id, to: l.to})
+		to := l.to
+		p.Add([]*topology.Queue{to}, func(ops []byte, _ []entry.QueueID) []byte { return l.append(ops, j.from) },
+			func(code queue.Code) { j.arrivals[to] = append(j.arrivals[to], arrival{m.ID, code}) })
 	}
-	return batches, nil
+	return nil
 }
 
 // checkRetry checks a retried message: one that goes back to the queue that dead-lettered it. It returns

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -24,8 +25,8 @@ const (
 	// A broker copies at most maxLargeReplays histories of more than replayBytes at a time, and
 	// maxSmallReplays others. The limits are separate, so that a small history never waits for a large one.
 	maxLargeReplays, maxSmallReplays = 2, 32
-	// alarmTimeout is how long a bind waits for an alarm to end, and alarmPoll is how often it looks.
-	alarmTimeout, alarmPoll = 3 * time.Second, 50 * time.Millisecond
+	// alarmTimeout is how long a bind waits for an alarm to end.
+	alarmTimeout = 3 * time.Second
 )
 
 // errMoved ends an attempt to copy a history that has changed its group meanwhile.
@@ -73,11 +74,7 @@ func (s *Store) Replay(ctx context.Context, b *topology.Binding) (arrived uint64
 // and otherwise "".
 func (s *Store) AwaitAlarm(ctx context.Context) string {
 	s.CheckMemory(ctx) // Copying memory is so fast that the periodic check would come too late.
-	alarm := s.Alarm()
-	for until := time.Now().Add(alarmTimeout); alarm != "" && time.Now().Before(until) && base.Sleep(ctx, alarmPoll) == nil; {
-		alarm = s.Alarm()
-	}
-	return alarm
+	return republish.AwaitAlarm(ctx, s.Alarm, alarmTimeout)
 }
 
 // fingerprint identifies a message by its content. A message's reference differs from group to group.
@@ -110,7 +107,8 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 	reader := j.Bodies.Reader(ctx, new(slots.Slot))
 	defer reader.Release()
 	reader.Expect(upcomingRefs{group, refs})
-	skip, batch := maps.Clone(j.submitted), replayBatch{}
+	p, skip := republish.New(republish.Config{Gateways: j.Gateways, Window: 1}), maps.Clone(j.submitted)
+	var batch []fingerprint // the messages that are pending in p
 	for _, ref := range refs {
 		c, err := reader.Content(group, ref)
 		if errors.Is(err, log.ErrNotFound) {
@@ -123,15 +121,17 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 			skip[f]--
 			continue
 		}
-		to, deduplicated := j.route(&c)
-		if batch.add(&c, f, to, deduplicated); batch.size >= replayBytes {
-			if err := j.submit(ctx, batch); err != nil {
+		if j.add(p, &c) {
+			batch = append(batch, f)
+		}
+		if p.Pending() >= replayBytes {
+			if err := j.submit(ctx, p, batch); err != nil {
 				return err
 			}
-			batch = replayBatch{}
+			batch = nil
 		}
 	}
-	return j.submit(ctx, batch)
+	return j.submit(ctx, p, batch)
 }
 
 // acquire takes a place in a semaphore. The jobs that wait for a place also wait for an alarm, all at
@@ -143,7 +143,7 @@ func (j *replayJob) acquire(ctx context.Context, running chan<- struct{}) error 
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(alarmPoll):
+		case <-time.After(republish.AlarmPoll):
 			if err := j.checkAlarm(ctx); err != nil {
 				return err
 			}
@@ -173,7 +173,7 @@ func (s *Store) replaysLike(refs []entry.Ref) chan struct{} {
 
 // route returns the queues that a message reaches through the binding, by group. It also returns the
 // op that must precede each enqueue if the message passes deduplicating exchanges.
-func (j *replayJob) route(c *entry.Content) (to map[entry.GroupID][]entry.QueueID, deduplicated []byte) {
+func (j *replayJob) route(c *entry.Content) (to map[entry.GroupID][]*topology.Queue, deduplicated []byte) {
 	var passed []topology.Deduplicated
 	exchange, m := "", topology.Message{Key: []byte(j.binding.Destination)}
 	if j.binding.ToExchange {
@@ -186,11 +186,11 @@ func (j *replayJob) route(c *entry.Content) (to map[entry.GroupID][]entry.QueueI
 			Chance: base.RandomID(), Deduplicated: &passed,
 		}
 	}
-	to = make(map[entry.GroupID][]entry.QueueID)
+	to = make(map[entry.GroupID][]*topology.Queue)
 	j.Metadata.View(func(state *topology.State) {
 		queues, _, _ := state.RouteMessage(j.binding.Vhost, []byte(exchange), m, nil) // A deleted destination needs no messages.
 		for _, q := range queues {
-			to[q.Group] = append(to[q.Group], q.ID)
+			to[q.Group] = append(to[q.Group], q)
 		}
 		if len(passed) > 0 {
 			deduplicated = queueargs.DeduplicatedOp(passed, len(queues))
@@ -199,35 +199,26 @@ func (j *replayJob) route(c *entry.Content) (to map[entry.GroupID][]entry.QueueI
 	return to, deduplicated
 }
 
-// replayBatch holds the copies that are submitted together.
-type replayBatch struct {
-	parts    map[entry.GroupID]replayPart
-	messages []fingerprint // only those that reach a queue
-	size     int           // of the ops, in bytes
-}
-
-// replayPart holds a batch's ops for one group.
-type replayPart struct {
-	ops      []byte
-	messages []int // for each op, the index of its message in replayBatch.messages
-}
-
-func (b *replayBatch) add(c *entry.Content, f fingerprint, to map[entry.GroupID][]entry.QueueID, deduplicated []byte) {
-	if len(to) == 0 {
-		return
+// add adds the copies of a message to p. It reports whether the binding routes the message to any queue.
+func (j *replayJob) add(p *republish.Publisher, c *entry.Content) bool {
+	to, deduplicated := j.route(c)
+	appendOp := func(ops []byte, to []entry.QueueID) []byte {
+		properties := entry.WithBCC(c.Properties, c.BCC)
+		ops = queueargs.AppendPublish(append(ops, deduplicated...), to, c.Exchange, c.RoutingKey, properties, len(c.Body))
+		return append(ops, c.Body...)
 	}
-	if b.parts == nil {
-		b.parts = make(map[entry.GroupID]replayPart)
+	accepted := false // A message counts once, however many groups take it.
+	for _, queues := range to {
+		p.Add(queues, appendOp, func(code queue.Code) {
+			if code == queue.Full {
+				j.refused++
+			} else if code == queue.OK && !accepted {
+				accepted = true
+				j.arrived++
+			}
+		})
 	}
-	for group, queues := range to {
-		p := b.parts[group]
-		ops := append(p.ops, deduplicated...)
-		ops = queueargs.AppendPublish(ops, queues, c.Exchange, c.RoutingKey, entry.WithBCC(c.Properties, c.BCC), len(c.Body))
-		ops = append(ops, c.Body...)
-		b.size += len(ops) - len(p.ops)
-		b.parts[group] = replayPart{ops, append(p.messages, len(b.messages))}
-	}
-	b.messages = append(b.messages, f)
+	return len(to) > 0
 }
 
 // submit submits a batch, and counts its results. It returns errMoved instead if the history has left
@@ -235,51 +226,22 @@ func (b *replayBatch) add(c *entry.Content, f fingerprint, to map[entry.GroupID]
 //
 // A destination may change its group after the routing. The former group then passes the messages on,
 // because it keeps the queue for longer than a bind may take: see relocation.Config.Keep.
-func (j *replayJob) submit(ctx context.Context, batch replayBatch) error {
+func (j *replayJob) submit(ctx context.Context, p *republish.Publisher, batch []fingerprint) error {
 	if moved, err := j.Metadata.HasMoved(ctx, j.history); err != nil {
 		return err
 	} else if moved {
 		return errMoved
 	}
-	if len(batch.messages) == 0 {
+	if len(batch) == 0 {
 		return nil
 	}
 	if err := j.checkAlarm(ctx); err != nil {
 		return err
 	}
-	for _, f := range batch.messages {
+	for _, f := range batch {
 		j.submitted[f]++
 	}
-	accepted := make([]bool, len(batch.messages))
-	for group, part := range base.InKeyOrder(batch.parts) {
-		to := j.Gateways.Get(group)
-		if to == nil {
-			return fmt.Errorf("no gateway to group %d", group)
-		}
-		outcome, err := to.SubmitAndWait(ctx, part.ops)
-		if err != nil {
-			return err
-		}
-		j.count(part, outcome.Ops, accepted)
-	}
-	return nil
-}
-
-// count counts the results of a batch's part. The last argument marks the messages that are counted
-// as arrived. An op without a result has succeeded, and an op whose queues were deleted does not count.
-func (j *replayJob) count(part replayPart, results []queue.OpResult, accepted []bool) {
-	codes := make([]queue.Code, len(part.messages))
-	for _, r := range results {
-		codes[r.Op] = r.Code
-	}
-	for op, m := range part.messages {
-		if codes[op] == queue.Full {
-			j.refused++
-		} else if codes[op] == queue.OK && !accepted[m] {
-			accepted[m] = true
-			j.arrived++
-		}
-	}
+	return p.Flush(ctx)
 }
 
 // upcomingRefs implements gateway.UpcomingBodies, so that a broker without a copy of the group fetches

@@ -1,21 +1,19 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 const (
@@ -31,22 +29,20 @@ const (
 type enqueuer struct {
 	*restoration
 	context     context.Context
-	pending     map[entry.GroupID]*gateway.Submission
-	slots       chan struct{}           // semaphore: one element per submission in flight
+	publisher   *republish.Publisher
 	clocks      map[entry.GroupID]int64 // see clockOf
 	relocations uint64                  // value of Metadata.Relocations when the targets were last updated
 	followed    time.Time               // when the targets were last known to be up to date
 
 	rooms    map[entry.QueueID]*room // plan.tighter, by the id in the backup
 	overfull bool                    // a room is exceeded, so the remaining messages are only counted
-
-	mu  sync.Mutex
-	err error // the error of the first failed submission
 }
 
 // enqueue enqueues all remaining messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
-	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*gateway.Submission), slots: make(chan struct{}, maxSubmissions)}
+	quorums := queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum)
+	e := &enqueuer{restoration: j, context: ctx}
+	e.publisher = republish.New(republish.Config{Gateways: j.Gateways, Window: maxSubmissions, NoTimeout: true, Quorums: &quorums})
 	e.clocks, e.rooms = make(map[entry.GroupID]int64), make(map[entry.QueueID]*room)
 	for _, one := range j.plan.tighter {
 		e.rooms[one.of.ID] = one
@@ -85,20 +81,12 @@ func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 
 // flush submits the pending submissions, and waits for all submissions in flight.
 func (e *enqueuer) flush() error {
-	for group := range e.pending {
-		if err := e.submit(group); err != nil {
+	if e.publisher.Pending() > 0 {
+		if err := e.awaitAlarm(); err != nil {
 			return err
 		}
 	}
-	for range cap(e.slots) {
-		if err := e.take(); err != nil {
-			return err
-		}
-	}
-	for range cap(e.slots) {
-		<-e.slots
-	}
-	return nil
+	return e.publisher.Flush(e.context)
 }
 
 // add appends a message to the pending submissions of its queues' groups. The message has one copy
@@ -131,48 +119,43 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		if !wanted {
 			continue // The queue is not selected, or it was deleted during the backup, or this copy was already added.
 		}
-		queues := []entry.QueueID{to.ID}
+		queues := []*topology.Queue{to.Queue}
 		to.count(m)
-		quorum := to.quorum
 		for k := i + 1; k < len(m.Copies); k++ {
 			other := m.Copies[k]
 			also, wanted := e.targets[other.Queue]
 			if other.Queue = first.Queue; wanted && also.Group == to.Group && other == first {
-				queues = append(queues, also.ID)
+				queues = append(queues, also.Queue)
 				also.count(m)
-				quorum = e.stronger(quorum, also.quorum)
 				m.Copies[k].Queue = 0 // Mark the copy as added: no queue has id 0.
 			}
 		}
 		e.done.Messages += uint64(len(queues))
 		e.done.Bytes += uint64(len(queues) * len(m.Content))
-		s := e.pendingFor(to.Group, quorum)
-		if s.Ops, err = e.appendState(s.Ops, &first, to.Group, content.Properties); err != nil {
+		state, err := e.appendState(nil, &first, to.Group, content.Properties)
+		if err != nil {
 			return err
 		}
-		s.Ops = appendMessage(s.Ops, &first, queues, priority, m.Content)
-		if len(s.Ops) >= submissionBytes {
-			if err := e.submit(to.Group); err != nil {
-				return err
-			}
+		err = e.publish(queues, func(ops []byte, to []entry.QueueID) []byte {
+			return appendMessage(append(ops, state...), &first, to, priority, m.Content)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// pendingFor returns a group's pending submission, whose quorum is at least the given one.
-func (e *enqueuer) pendingFor(group entry.GroupID, quorum replicate.Quorum) *gateway.Submission {
-	s := e.pending[group]
-	if s == nil {
-		s = &gateway.Submission{Ops: raftgroup.TakeOps(), Quorum: quorum, NoTimeout: true}
-		e.pending[group] = s
+// publish adds an op for queues of one group, and submits the group's batch if that is full. The op's
+// result says nothing: no queue refuses a restored message, and updateTargets finds missing queues.
+func (e *enqueuer) publish(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte) error {
+	if e.publisher.Add(to, appendOp, nil) < submissionBytes {
+		return nil
 	}
-	s.Quorum = e.stronger(s.Quorum, quorum)
-	return s
-}
-
-func (e *enqueuer) stronger(a, b replicate.Quorum) replicate.Quorum {
-	return queueargs.NewAckQuorums(e.Layout.PresentCopies(), e.AckQuorum).Stronger(a, b)
+	if err := e.awaitAlarm(); err != nil {
+		return err
+	}
+	return e.publisher.Submit(e.context, to[0].Group)
 }
 
 func appendMessage(ops []byte, c *backupfile.Copy, queues []entry.QueueID, priority, content []byte) []byte {
@@ -185,54 +168,10 @@ func appendMessage(ops []byte, c *backupfile.Copy, queues []entry.QueueID, prior
 	return append(ops, content...)
 }
 
-// submit sends a group's pending submission as soon as a slot is free.
-func (e *enqueuer) submit(group entry.GroupID) error {
-	s := e.pending[group]
-	delete(e.pending, group)
-	if err := e.awaitAlarm(); err != nil {
-		return err
-	}
-	if err := e.take(); err != nil {
-		return err
-	}
-	s.Done = func(o raftgroup.Outcome) {
-		if o.Err != nil {
-			e.mu.Lock()
-			e.err = errors.Join(e.err, fmt.Errorf("group %d: %w", group, o.Err))
-			e.mu.Unlock()
-		}
-		<-e.slots
-	}
-	e.Gateways.Get(group).Submit(s)
-	return nil
-}
-
-// take acquires a slot for one submission.
-func (e *enqueuer) take() error {
-	select {
-	case e.slots <- struct{}{}:
-		return e.failed()
-	case <-e.context.Done():
-		return context.Cause(e.context)
-	}
-}
-
-func (e *enqueuer) failed() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.err
-}
-
 // awaitAlarm waits while a resource alarm blocks publishers.
 func (e *enqueuer) awaitAlarm() error {
-	alarm := e.Alarm()
-	for since := time.Now(); alarm != ""; alarm = e.Alarm() {
-		if time.Since(since) > alarmTimeout {
-			return fmt.Errorf("publishers have to wait: %s", alarm)
-		}
-		if err := base.Sleep(e.context, time.Second); err != nil {
-			return err
-		}
+	if alarm := republish.AwaitAlarm(e.context, e.Alarm, alarmTimeout); alarm != "" {
+		return cmp.Or(e.context.Err(), fmt.Errorf("publishers have to wait: %s", alarm))
 	}
 	return nil
 }

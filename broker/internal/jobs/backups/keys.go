@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -22,9 +23,7 @@ func (e *enqueuer) addKeys(encoded []byte, made time.Time) error {
 	}
 	keys.Queue = to.ID
 	keys.Age(e.Clock().Sub(made))
-	s := e.pendingFor(to.Group, to.quorum)
-	if s.Ops = queue.AppendRemember(s.Ops, &keys, 0); len(s.Ops) >= submissionBytes {
-		return e.submit(to.Group)
-	}
-	return nil
+	return e.publish([]*topology.Queue{to.Queue}, func(ops []byte, _ []entry.QueueID) []byte {
+		return queue.AppendRemember(ops, &keys, 0)
+	})
 }

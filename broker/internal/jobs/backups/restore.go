@@ -111,7 +111,9 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 	if err := j.bind(ctx); err != nil {
 		return err
 	}
-	if err := j.enqueue(ctx, r); err != nil {
+	if err := j.enqueue(ctx, r); errors.Is(err, context.Canceled) {
+		return cmp.Or(context.Cause(ctx), err)
+	} else if err != nil {
 		return err
 	}
 	return j.grantAccess(ctx)
@@ -134,7 +136,7 @@ func (j *restoration) declare(ctx context.Context) error {
 	}
 	j.done.Vhosts, j.done.Exchanges = len(j.plan.vhosts), len(j.plan.exchanges)
 	for of, q := range j.plan.existing {
-		j.targets.add(j.Store, of.ID, q)
+		j.targets[of.ID] = &target{Queue: q}
 	}
 	return eachConcurrently(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := j.CallContext(ctx)
@@ -151,7 +153,7 @@ func (j *restoration) declare(ctx context.Context) error {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		j.made = append(j.made, made)
-		j.targets.add(j.Store, q.ID, made)
+		j.targets[q.ID] = &target{Queue: made}
 		j.done.Queues++
 		return nil
 	})

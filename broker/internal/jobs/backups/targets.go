@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // A group gives no result for a restored message, even if it lacks the message's queue. So a restore
@@ -22,16 +20,9 @@ const lateTime = 45 * time.Second
 type targets map[entry.QueueID]*target
 
 type target struct {
-	*topology.Queue // the record that names the group for the next messages
-	quorum          replicate.Quorum
+	*topology.Queue        // the record that names the group for the next messages
 	messages, bytes uint64 // submitted so far
 	checked         uint64 // the value of target.messages at the last call of updateTargets
-}
-
-func (t targets) add(s *Store, of entry.QueueID, q *topology.Queue) {
-	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
-	// Require at least a majority, because no publisher would resend these messages if they were lost.
-	t[of] = &target{Queue: q, quorum: quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority)}
 }
 
 func (t *target) count(m *backupfile.Message) {
