@@ -285,6 +285,15 @@ test("a form creates and changes links, and keeps their secrets and other keys",
   await closed(page);
   const ends = { "src-uri": "amqp:///%2F", "dest-uri": "amqp:///%2F", "dest-exchange": "form.absent" };
   assert.deepEqual(await stored("shovel/%2F/formed"), { ...ends, "src-queue": "form.from", "src-prefetch-count": 7 });
+  const older = { ...ends, "src-queue": "form.from", "prefetch-count": 8 };
+  await api("PUT", "parameters/shovel/%2F/formed", { value: older }, "linker:hunter2");
+  await page.reload();
+  await click("Change formed");
+  assert.equal(await field("Prefetch").inputValue(), "8");
+  await field("Prefetch").fill("9");
+  await click("Change the shovel");
+  await closed(page);
+  assert.deepEqual(await stored("shovel/%2F/formed"), { ...ends, "src-queue": "form.from", "src-prefetch-count": 9 });
   await api("DELETE", "parameters/shovel/%2F/formed");
 
   const value = { uri: "amqp://u:secret@unused.invalid", "queue-type": "quorum" }; // No policy uses the upstream.

@@ -11,10 +11,12 @@ export type Parameter = { vhost: string; name: string; value: Table };
 /** Edited names a parameter. A new one has no name and no virtual host yet. */
 export type Edited = { component: "shovel" | "federation-upstream"; vhost?: string; name?: string };
 
-type Key = { key: string; label: string; hint?: string; number?: boolean };
+/** Key describes a field. The broker also reads its value under the older name, if there is one. */
+type Key = { key: string; older?: string; label: string; hint?: string; number?: boolean };
 
 const remote = "amqp://USER:PASSWORD@HOST/VHOST. Put spaces between several URIs.";
 const orLocal = `Empty for this virtual host, or ${remote}`;
+const prefetch: Key = { key: "prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true };
 const delay: Key = { key: "reconnect-delay", label: "Reconnect delay", hint: "Seconds; 5 if empty", number: true };
 
 /** rows lists the keys that the form shows, with the keys of one row side by side. */
@@ -32,7 +34,7 @@ const rows: Record<Edited["component"], Key[][]> = {
       { key: "dest-exchange", label: "Or destination exchange" },
       { key: "dest-exchange-key", label: "Routing key" },
     ],
-    [{ key: "src-prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true }, delay],
+    [{ ...prefetch, key: "src-prefetch-count", older: "prefetch-count" }, delay],
   ],
   "federation-upstream": [
     [{ key: "uri", label: "URI", hint: remote }],
@@ -44,7 +46,7 @@ const rows: Record<Edited["component"], Key[][]> = {
       { key: "max-hops", label: "Maximum hops", hint: "1 if empty", number: true },
       { key: "expires", label: "Upstream queue expires", hint: "Milliseconds; never if empty", number: true },
     ],
-    [{ key: "prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true }, delay],
+    [prefetch, delay],
   ],
 };
 
@@ -77,12 +79,13 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
   const what = edited.component === "shovel" ? "shovel" : "upstream";
   const keys = rows[edited.component];
   const old = stored.data?.value ?? {};
-  const shown = (k: Key) => (isURI(k) ? hideSecrets(old[k.key]) : `${old[k.key] ?? ""}`);
-  const others = Object.keys(old).filter((key) => !keys.flat().some((k) => k.key === key));
+  const shown = (k: Key) => (isURI(k) ? hideSecrets(old[k.key]) : `${old[k.key] ?? old[k.older ?? k.key] ?? ""}`);
+  const others = Object.keys(old).filter((key) => !keys.flat().some((k) => k.key === key || k.older === key));
   const save = async () => {
     if (!edited.name) await mustBeNew(path, `${what === "shovel" ? "a" : "an"} ${what} “${name}”`);
     const changed = keys.flat().filter((k) => !edited.name || (typed[k.key] ?? shown(k)) !== shown(k));
     const changes = Object.fromEntries(changed.map((k) => [k.key, parsed(k, typed[k.key] ?? "", vhost)]));
+    for (const k of changed) if (k.older) changes[k.older] = undefined;
     await call("PUT", `${path}?keep_secrets=true`, { value: { ...old, ...changes } });
     done();
   };
