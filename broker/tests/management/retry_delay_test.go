@@ -39,3 +39,20 @@ func TestARetriedDeadLetterIsNeverEarly(t *testing.T) {
 		return q.Delayed == 2 && q.NextDue > tomorrow-time.Hour.Milliseconds()
 	})
 }
+
+func TestAReleasedMessageIsRetriedAtOnce(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	bt.AwaitFormed(t, b)
+	c.Declare("dead", nil)
+	c.Declare("q", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	tomorrow := amqp091.Table{"x-opt-delivery-time": time.Now().Add(24 * time.Hour).UnixMilli()}
+	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("released"), Headers: tomorrow})
+	bt.Request(t, b, bt.Guest, "POST", "queues/%2f/q/delayed/release", `{"all":true}`, 200)
+	d, _, err := c.Get("q", false)
+	bt.Must(t, err)
+	bt.Must(t, d.Reject(false))
+	wait.For(t, "the dead letter arrives", func() bool { return c.Messages("dead") == 1 })
+	bt.Request(t, b, bt.Guest, "POST", "queues/%2f/dead/messages/retry", `{}`, 200)
+	c.ExpectQueue("q", "released")
+}

@@ -3,6 +3,7 @@ package backlog
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
@@ -53,7 +54,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death header; its names are too long for a delivery.
 		return nil
 	}
-	if p.Headers != nil && s.Metadata.FormatLevel() >= topology.FeatureLevel {
+	if mayBeEarly(p.Headers) && s.Metadata.FormatLevel() >= topology.FeatureLevel {
 		l.delay = queueargs.RemainingDelay(c.Properties, s.refusedAt(from.Vhost, p.Headers), time.Now())
 	}
 	if p.Headers != nil {
@@ -62,6 +63,16 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	}
 	l.properties = entry.WithBCC(l.properties, c.BCC)
 	return l
+}
+
+// mayBeEarly reports whether a full queue may have dead-lettered a message before it was due. Any other
+// ready message has had its delay, or an operator has released it.
+func mayBeEarly(headers amqp.Table) bool {
+	events, _ := headers["x-death"].([]any)
+	return slices.ContainsFunc(events, func(event any) bool {
+		death, _ := event.(amqp.Table)
+		return death["reason"] == "maxlen"
+	})
 }
 
 // refusedAt returns when a dead letter was published, if a full queue refused that publish. Otherwise
