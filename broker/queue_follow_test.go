@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +10,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -240,4 +244,28 @@ func TestARestoreFindsTheMessagesInAQueuesFormerGroup(t *testing.T) {
 	c.watcher.Delivery()
 	c.move()
 	testsupport.ExpectText(t, "the restore", bt.RestoreTo(t, c.broker, "", saved, 409), "has 1 messages")
+}
+
+// A backup catches up with the topology before and after it captures the groups. Here the queue switches
+// just before the second time. Only another capture can find the later message.
+func TestABackupCapturesAgainIfAQueueSwitchesGroups(t *testing.T) {
+	t.Parallel()
+	c := startTwoGroups(t, nil)
+	c.Publish("", "q", "before")
+	c.ExpectAck(1)
+	config, calls := c.broker.Source().Backups.Config, 0
+	config.CallContext = func(ctx context.Context) (context.Context, context.CancelFunc) {
+		if calls++; calls == 2 {
+			c.move()
+			c.Publish("", "q", "after")
+			c.ExpectAck(2)
+			c.finish()
+		}
+		return context.WithCancel(ctx)
+	}
+	var saved bytes.Buffer
+	bt.Must(t, backups.New(config).Backup(t.Context(), topology.Selection{}, &saved))
+	restored, client := bt.StartWithClient(t)
+	bt.RestoreTo(t, restored, "", saved.Bytes(), 200)
+	client.ExpectQueue("q", "before after")
 }
