@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -104,4 +106,40 @@ func TestARestoreFailsIfATighterLimitWouldDropMessages(t *testing.T) {
 	limit(`"max-length":3,"max-length-bytes":6`, 204)
 	bt.RestoreTo(t, to, "", both, 200)
 	bt.NewClient(t, to).ExpectQueue("q", "aa bb cc")
+}
+
+func TestARestoreReportsTheMessagesThatItsQueuesDrop(t *testing.T) {
+	t.Parallel()
+	from, source := bt.StartWithClient(t)
+	source.Declare("brief", nil)
+	source.Declare("dead", nil)
+	source.Declare("lettered", amqp091.Table{"x-max-length": int32(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	source.Declare("short", amqp091.Table{"x-max-length": int32(2)})
+	for _, queue := range []string{"lettered", "short"} {
+		source.PublishConfirmed(queue, bt.Texts("unacked")...)
+		_, _, err := source.Get(queue, false)
+		bt.Must(t, err)
+		source.PublishConfirmed(queue, bt.Texts("a b")...)
+	}
+	held := bt.ValueOf[<-chan amqp091.Delivery](t)(source.Consume("brief", "", false, false, false, false, nil))
+	source.PublishConfirmed("brief", bt.Expiring("no-time-left", "0"), amqp091.Publishing{Body: []byte("keeps-having-no-ttl")})
+	bt.Next(t, held)
+	saved := bt.BackupOf(t, from, "")
+
+	to, _ := bt.StartBroker(t)
+	bt.Request(t, to, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"brief","definition":{"message-ttl":0}}`, 201)
+	for _, c := range []struct {
+		query  string
+		excess uint64
+	}{{"", 1}, {"?append=true", 3}} {
+		want := []apitypes.Dropped{
+			{Vhost: "/", Queue: "brief", Reason: "expired", Messages: 1},
+			{Vhost: "/", Queue: "lettered", Reason: "over_length_limit", Messages: c.excess},
+			{Vhost: "/", Queue: "short", Reason: "over_length_limit", Messages: c.excess},
+		}
+		if got := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, c.query, saved, 200)).Dropped; !slices.Equal(got, want) {
+			t.Errorf("restore%s reports %v as dropped, want %v", c.query, got, want)
+		}
+		bt.NewClient(t, to).ExpectQueue("brief", "keeps-having-no-ttl")
+	}
 }

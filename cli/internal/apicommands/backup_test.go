@@ -51,6 +51,10 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	}
 	clitest.Shell{URL: to}.Run(t, "", "consume", "a", "--count", "6").WantMessages(t, "1\n2\n3\n1\n2\n3\n").Want(t, exit.OK)
 	clitest.Shell{URL: to}.Run(t, "", "get", "b").WantMessages(t, "4\n").Want(t, exit.OK)
+	clitest.Run(t, "", "policy", "set", "short", "^a$", "--max-length", "4", "--api", other).Want(t, exit.OK)
+	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.OK)
+	clitest.Run(t, "", "restore", file, "--append", "--api", other).
+		Want(t, exit.OK, `warning: queue "a" in vhost "/" dropped 2 messages during the restore: over_length_limit`)
 
 	saved, err := os.ReadFile(file)
 	if err != nil {

@@ -74,6 +74,9 @@ func restore(c *cli.Context, path string) error {
 	if err != nil {
 		return err
 	}
+	for _, d := range restored.Dropped {
+		ui.Say(c, "warning: queue %q in vhost %q dropped %s during the restore: %s", d.Queue, d.Vhost, ui.Plural(d.Messages, "message"), d.Reason)
+	}
 	kept := ""
 	if restored.Kept > 0 {
 		kept = "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"

@@ -12,4 +12,14 @@ type Restored struct {
 	Bytes       uint64 `json:"bytes"`
 	// Kept counts the objects that already existed unchanged.
 	Kept int `json:"kept"`
+	// Dropped lists the messages that the restored queues removed on their own during the restore.
+	Dropped []Dropped `json:"dropped,omitempty"`
+}
+
+// Dropped counts the messages that one queue removed for one reason.
+type Dropped struct {
+	Vhost    string `json:"vhost"`
+	Queue    string `json:"queue"`
+	Reason   string `json:"reason"` // as in a queue's messages_removed
+	Messages uint64 `json:"messages"`
 }

@@ -105,6 +105,12 @@ type restoration struct {
 }
 
 func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
+	for of, q := range j.plan.existing {
+		j.targets[of.ID] = &target{Queue: q}
+	}
+	if err := j.countRemoved(ctx); err != nil { // This comes first, because a restored policy may drop messages too.
+		return err
+	}
 	if err := j.declare(ctx); err != nil {
 		return err
 	}
@@ -114,6 +120,9 @@ func (j *restoration) run(ctx context.Context, r *backupfile.Reader) error {
 	if err := j.enqueue(ctx, r); errors.Is(err, context.Canceled) {
 		return cmp.Or(context.Cause(ctx), err)
 	} else if err != nil {
+		return err
+	}
+	if err := j.findDropped(ctx); err != nil {
 		return err
 	}
 	return j.grantAccess(ctx)
@@ -135,9 +144,6 @@ func (j *restoration) declare(ctx context.Context) error {
 		return err
 	}
 	j.done.Vhosts, j.done.Exchanges = len(j.plan.vhosts), len(j.plan.exchanges)
-	for of, q := range j.plan.existing {
-		j.targets[of.ID] = &target{Queue: q}
-	}
 	return eachConcurrently(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := j.CallContext(ctx)
 		defer cancel()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -20,9 +21,10 @@ const lateTime = 45 * time.Second
 type targets map[entry.QueueID]*target
 
 type target struct {
-	*topology.Queue        // the record that names the group for the next messages
-	messages, bytes uint64 // submitted so far
-	checked         uint64 // the value of target.messages at the last call of updateTargets
+	*topology.Queue                 // the record that names the group for the next messages
+	messages, bytes uint64          // submitted so far
+	checked         uint64          // the value of target.messages at the last call of updateTargets
+	removed         figures.Removed // the queue's counts at the last call of countRemoved
 }
 
 func (t *target) count(m *backupfile.Message) {
