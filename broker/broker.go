@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
@@ -84,6 +85,7 @@ type Broker struct {
 	relocator    *relocation.Worker
 	member       *membership.Member
 	links        *links.Engine
+	messaging    *messaging.Service
 	server       *amqp091.Server
 
 	running   bool // the groups' loops have been started

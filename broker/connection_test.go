@@ -18,7 +18,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -65,7 +65,7 @@ func TestBehaviour26Blocked(t *testing.T) {
 
 func TestBehaviour20SilentClientIsDropped(t *testing.T) {
 	t.Parallel()
-	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqp091.Config) { c.HandshakeTimeout = 50 * time.Millisecond })
+	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *frontConfig) { c.AMQP.HandshakeTimeout = 50 * time.Millisecond })
 	c := bt.DialRaw(t, address)
 	c.ExpectEnd()
 	c = bt.DialRaw(t, address)
@@ -76,7 +76,7 @@ func TestBehaviour20SilentClientIsDropped(t *testing.T) {
 
 // callOrder is a group that records the order of acks and channel closes.
 type callOrder struct {
-	amqp091.Group
+	messaging.Group
 	calls chan string
 }
 
@@ -95,7 +95,7 @@ func (g callOrder) CloseChannel(h queue.ChannelID, done func()) {
 func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 	t.Parallel()
 	calls := make(chan string, 16)
-	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqp091.Group) amqp091.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g messaging.Group) messaging.Group {
 		return callOrder{g, calls}
 	}))
 	for name, second := range map[string]amqp.Method{
@@ -121,7 +121,7 @@ func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 func TestStuckGroupAppliesBackpressureToPublisher(t *testing.T) {
 	t.Parallel()
 	stuck := &stuckGroup{}
-	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqp091.Group) amqp091.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g messaging.Group) messaging.Group {
 		return stuckOver{g, stuck}
 	}))
 	c := bt.OpenChannelRaw(t, address)
@@ -222,8 +222,8 @@ func (damagedContents) Release() {}
 
 func TestUnreadableMessageIsReportedToClient(t *testing.T) {
 	t.Parallel()
-	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqp091.Config) {
-		c.Bodies = func(context.Context, *slots.Slot) amqp091.Bodies { return damagedContents{} }
+	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *frontConfig) {
+		c.Bodies = func(context.Context, *slots.Slot) messaging.Bodies { return damagedContents{} }
 	})
 	for name, ask := range map[string]amqp.Method{
 		"get": &amqp.BasicGet{Queue: "q"}, "consume": &amqp.BasicConsume{Queue: "q", NoWait: true},
@@ -333,7 +333,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 func TestStopLeavesNoGoroutine(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	before := goleak.IgnoreCurrent()
-	f := amqp091.New(b.Metadata(), testFrontConfig(b))
+	f := newFront(b.Metadata(), testFrontConfig(b))
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l) }()
@@ -396,7 +396,7 @@ func TestPublishingClientReceivesCloseReason(t *testing.T) {
 func TestClosedConnectionReleasesItsResources(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
-	f, address := serveFront(t, b, func(c *amqp091.Config) { c.MaxConnections = 1 })
+	f, address := serveFront(t, b, func(c *frontConfig) { c.MaxConnections = 1 })
 	for range 20 {
 		c := bt.OpenChannelRaw(t, address) // The previous connection no longer counts towards the limit.
 		c.Declare("exclusive")
@@ -434,7 +434,7 @@ func TestMessagesAreRequeuedWhenBlockedClientDies(t *testing.T) {
 func TestRefusedPublishesAreNacked(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 2)
-	f, address := serveFront(t, b, wrapGroups(func(id groupID, g amqp091.Group) amqp091.Group {
+	f, address := serveFront(t, b, wrapGroups(func(id groupID, g messaging.Group) messaging.Group {
 		if id == 1 {
 			return refusingOver{g}
 		}
@@ -492,7 +492,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	var clock atomic.Int64
 	d := pause.New(func() time.Time { return time.Unix(0, clock.Load()) })
-	f, address := serveFront(t, b, func(c *amqp091.Config) { c.Pause = d })
+	f, address := serveFront(t, b, func(c *frontConfig) { c.Pause = d })
 	for _, w := range b.Gateways().All() {
 		w.Pause, w.OnOwnership = d, f.RecheckStale
 	}

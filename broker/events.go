@@ -15,19 +15,19 @@ import (
 // cluster.Broker and metadata.Observer, which document the methods. A separate type keeps these
 // methods out of Broker's public API.
 //
-// The AMQP server receives events only while the broker is ready.
+// The messaging service receives events only while the broker is ready.
 type events struct{ *Broker }
 
 // catchUp handles the events that were dropped before the broker became ready.
 func (b events) catchUp() {
-	b.metadata.Loop().Call(func() { b.server.SetCopies(b.layout.PresentCopies()) })
+	b.metadata.Loop().Call(func() { b.messaging.SetCopies(b.layout.PresentCopies()) })
 	b.cluster.ApplyAlarms()
 	for _, p := range b.cluster.Peers() {
 		if !p.Up { // The cluster sends no OnPeerDown for a peer that never connected.
 			b.OnPeerDown(p.Name)
 		}
 	}
-	b.server.CloseOrphans(nil, nil)
+	b.messaging.CloseOrphans(nil, nil)
 }
 
 func (b events) Ready() bool                               { return b.life.Ready() }
@@ -41,8 +41,10 @@ func (b events) OnPeerDown(name string) { b.life.Spawn(func() { b.member.DeleteM
 
 // OnAlarm blocks publishers for the given reason. A memory alarm also delays new declarations.
 func (b events) OnAlarm(reason string) {
-	b.metadata.SetMemoryAlarm(strings.Contains(reason, "memory"))
-	b.server.Block(reason)
+	memory := strings.Contains(reason, "memory")
+	b.metadata.SetMemoryAlarm(memory)
+	b.messaging.SetMemoryAlarm(memory)
+	b.messaging.Block(reason)
 }
 
 // Use returns this broker's usage counts for each vhost and user that has limits.
@@ -50,14 +52,14 @@ func (b events) Use() map[topology.LimitOf]topology.Use {
 	if !b.life.Ready() {
 		return nil
 	}
-	return b.server.LimitedUses()
+	return b.messaging.LimitedUses()
 }
 
 // OnRelocated is called when queues start or finish relocating to another group. It returns when this
 // broker has no publishes or dead letters in flight to the former groups of those queues.
 func (b events) OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue) {
 	if b.life.Ready() {
-		b.server.SettleRelocations(ctx, relocations, queues)
+		b.messaging.SettleRelocations(ctx, relocations, queues)
 	}
 	b.deadLetters.AwaitRouted()
 	b.relocator.Wake()
@@ -66,14 +68,14 @@ func (b events) OnRelocated(ctx context.Context, relocations uint64, queues []to
 // OnDeleted closes the connections of deleted users and vhosts.
 func (b events) OnDeleted(users, vhosts []string) {
 	if b.life.Ready() {
-		b.server.CloseOrphans(users, vhosts)
+		b.messaging.CloseOrphans(users, vhosts)
 	}
 }
 
 // OnPolicies lets the clients' connections apply new consumer timeouts.
 func (b events) OnPolicies(queues []*topology.Queue) {
 	if b.life.Ready() {
-		b.server.PoliciesChanged(queues)
+		b.messaging.PoliciesChanged(queues)
 	}
 }
 
@@ -82,7 +84,7 @@ func (b events) OnMembers(m *topology.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)
 	if b.life.Ready() {
-		b.server.SetCopies(b.layout.PresentCopies())
+		b.messaging.SetCopies(b.layout.PresentCopies())
 	}
 }
 
@@ -90,7 +92,7 @@ func (b events) OnMembers(m *topology.Members) {
 // delivery if its channel may no longer own the message.
 func (b *Broker) recheckStale() {
 	if b.life.Ready() {
-		b.server.RecheckStale()
+		b.messaging.RecheckStale()
 	}
 }
 

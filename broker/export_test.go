@@ -13,9 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -38,20 +40,21 @@ var NewMessages = (*Broker).newMessages
 
 func (b *Broker) Config() Config                                        { return b.config }
 func (b *Broker) Log() *log.Log                                         { return b.log }
-func (b *Broker) Metadata() backend                                     { return backend{b.metadata, b.logins} }
+func (b *Broker) Metadata() *metadata.Store                             { return b.metadata }
 func (b *Broker) Layout() *cluster.Layout                               { return b.layout }
 func (b *Broker) Cluster() *cluster.Cluster                             { return b.cluster }
 func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return &b.groups }
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
-func (b *Broker) AMQPConfig() amqp091.Config { return b.amqpConfig(sockets.Shares{}) }
-func (b *Broker) SetReady()                  { b.life.SetReady() }
-func (b *Broker) Alarmed(reason string)      { b.cluster.SetAlarm(reason) }
-func (b *Broker) AnyAlarm() string           { return b.anyAlarm() }
-func (b *Broker) ReadFailed(err error)       { b.readFailed(err) }
-func (b *Broker) WhyFailed() error           { return b.life.Failure() }
-func (b *Broker) CheckpointNow()             { b.checkpointNow() }
+func (b *Broker) MessagingConfig() messaging.Config { return b.messagingConfig(sockets.Shares{}) }
+func (b *Broker) AMQPConfig() amqp091.Config        { return b.amqpConfig(sockets.Shares{}) }
+func (b *Broker) SetReady()                         { b.life.SetReady() }
+func (b *Broker) Alarmed(reason string)             { b.cluster.SetAlarm(reason) }
+func (b *Broker) AnyAlarm() string                  { return b.anyAlarm() }
+func (b *Broker) ReadFailed(err error)              { b.readFailed(err) }
+func (b *Broker) WhyFailed() error                  { return b.life.Failure() }
+func (b *Broker) CheckpointNow()                    { b.checkpointNow() }
 
 // BeforeDroppingCopy makes the broker call the given function before it drops a copy of a group.
 // If the function returns an error, the drop fails.
@@ -75,7 +78,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.server)
+	s.Serve(b.messaging, b.server)
 	return s
 }
 

@@ -11,25 +11,42 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
 
-// testFrontConfig returns the AMQP server configuration that most tests use.
-func testFrontConfig(b *broker.Broker) amqp091.Config {
-	c := b.AMQPConfig()
-	c.Name, c.Version, c.Copies = "test", "0", 1
-	c.MaxMessageSize, c.ChannelMax, c.FrameMax, c.Heartbeat = 16<<20, 2047, 131072, time.Minute
-	c.Slots = 1     // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
-	c.Sockets = nil // Only Start computes the socket limit.
+// front is an AMQP server with a messaging service of its own.
+type front struct {
+	*messaging.Service
+	*amqp091.Server
+}
+
+type frontConfig struct {
+	messaging.Config
+	AMQP amqp091.Config
+}
+
+func newFront(m messaging.Metadata, c frontConfig) front {
+	service := messaging.New(m, c.Config)
+	return front{service, amqp091.New(service, c.AMQP)}
+}
+
+// testFrontConfig returns the configuration that most tests use.
+func testFrontConfig(b *broker.Broker) frontConfig {
+	c := frontConfig{b.MessagingConfig(), b.AMQPConfig()}
+	c.Name, c.AMQP.Version, c.Copies = "test", "0", 1
+	c.MaxMessageSize, c.AMQP.ChannelMax, c.AMQP.FrameMax, c.AMQP.Heartbeat = 16<<20, 2047, 131072, time.Minute
+	c.Slots = 1          // There is only one slot, so if a goroutine waits while holding it, all others are blocked.
+	c.AMQP.Sockets = nil // Only Start computes the socket limit.
 	return c
 }
 
 // serveFront starts an AMQP server for the broker on a free port, and returns the server and its
 // address.
-func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqp091.Config)) (*amqp091.Server, string) {
+func serveFront(t testing.TB, b *broker.Broker, change ...func(*frontConfig)) (front, string) {
 	t.Helper()
 	config := testFrontConfig(b)
 	for _, f := range change {
@@ -39,9 +56,9 @@ func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqp091.Config))
 }
 
 // serveMetadata is like serveFront, but lets the test replace the metadata and the configuration.
-func serveMetadata(t testing.TB, m amqp091.Metadata, config amqp091.Config) (*amqp091.Server, string) {
+func serveMetadata(t testing.TB, m messaging.Metadata, config frontConfig) (front, string) {
 	t.Helper()
-	f := amqp091.New(m, config)
+	f := newFront(m, config)
 	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l) }()
@@ -59,10 +76,10 @@ func serveMetadata(t testing.TB, m amqp091.Metadata, config amqp091.Config) (*am
 type groupID = entry.GroupID
 
 // wrapGroups passes each group through the given function, and makes connections use the result.
-func wrapGroups(wrap func(groupID, amqp091.Group) amqp091.Group) func(*amqp091.Config) {
-	return func(c *amqp091.Config) {
+func wrapGroups(wrap func(groupID, messaging.Group) messaging.Group) func(*frontConfig) {
+	return func(c *frontConfig) {
 		group := c.Group
-		c.Group = func(id groupID) amqp091.Group {
+		c.Group = func(id groupID) messaging.Group {
 			if g := group(id); g != nil {
 				return wrap(id, g)
 			}
@@ -76,14 +93,14 @@ type stuckGroup struct{ bytes atomic.Int64 }
 
 // stuckOver is a group whose submissions get stuck.
 type stuckOver struct {
-	amqp091.Group
+	messaging.Group
 	stuck *stuckGroup
 }
 
 func (s stuckOver) Submit(sub *gateway.Submission) { s.stuck.bytes.Add(int64(len(sub.Ops))) }
 
 // refusingOver refuses every submission, like a group whose log has failed.
-type refusingOver struct{ amqp091.Group }
+type refusingOver struct{ messaging.Group }
 
 func (refusingOver) Submit(sub *gateway.Submission) {
 	go sub.Done(raftgroup.Outcome{Err: raftgroup.ErrStopping})

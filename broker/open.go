@@ -127,12 +127,6 @@ func (b *Broker) openGateways(m *topology.Members) {
 	}
 }
 
-// backend implements amqp091.Metadata.
-type backend struct {
-	*metadata.Store
-	*login.Checker
-}
-
 func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State) {
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,

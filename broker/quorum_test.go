@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -20,7 +20,7 @@ const (
 )
 
 // fiveCopies makes an AMQP server assume five copies.
-func fiveCopies(c *amqp091.Config) { c.Copies = 5 }
+func fiveCopies(c *frontConfig) { c.Copies = 5 }
 
 func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	t.Parallel()
@@ -56,7 +56,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 
 // quorumRecorder records the quorum of each submission to a group.
 type quorumRecorder struct {
-	amqp091.Group
+	messaging.Group
 	mu      *sync.Mutex
 	quorums *[]replicate.Quorum
 }
@@ -74,7 +74,7 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var quorums []replicate.Quorum
-	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqp091.Group) amqp091.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g messaging.Group) messaging.Group {
 		return quorumRecorder{g, &mu, &quorums}
 	}), fiveCopies)
 	c := bt.OpenChannelRaw(t, address)

@@ -10,14 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // countedViews counts how often a server takes the topology's lock. Each refill of a route takes it.
 type countedViews struct {
-	amqp091.Metadata
+	messaging.Metadata
 	views atomic.Int64
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
@@ -101,20 +102,28 @@ func (b *Broker) anyAlarm() string {
 
 // amqpConfig returns the configuration of the AMQP server.
 func (b *Broker) amqpConfig(limits sockets.Shares) amqp091.Config {
-	largest, histories := b.config.largestMessage(machine.Memory()), b.newMessages()
 	return amqp091.Config{
-		Name: b.config.Name, Version: BuildVersion, Ports: b.listeners.Ports(), Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
+		Version: BuildVersion, Ports: b.listeners.Ports(), Sockets: sockets.New(limits.AMQP), Logger: b.logger,
+		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
+		Authenticate: b.logins.Authenticate, ClientAddresses: b.cluster.ClientAddresses,
+	}
+}
+
+// messagingConfig returns the configuration of the service that all protocols share.
+func (b *Broker) messagingConfig(limits sockets.Shares) messaging.Config {
+	largest, histories := b.config.largestMessage(machine.Memory()), b.newMessages()
+	return messaging.Config{
+		Name: b.config.Name, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
-		MaxConnections: limits.Connections, Sockets: sockets.New(limits.AMQP), DefaultQueueType: b.config.DefaultQueueType,
-		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax),
-		Heartbeat: b.config.Heartbeat, ConsumerTimeout: b.config.ConsumerTimeout, Logger: b.logger, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",
-		Group: func(id entry.GroupID) amqp091.Group {
+		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType,
+		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Cluster: b.cluster, SyncsAlways: b.config.Fsync == "always",
+		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {
 				return w
 			}
 			return nil
 		},
-		Bodies: func(ctx context.Context, slot *slots.Slot) amqp091.Bodies {
+		Bodies: func(ctx context.Context, slot *slots.Slot) messaging.Bodies {
 			return b.bodies.Reader(ctx, slot)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads,

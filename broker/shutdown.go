@@ -95,7 +95,7 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 // once, so that the clients can fail over.
 func (b *Broker) stopFailed(ctx context.Context) {
 	if b.server != nil {
-		b.server.CloseAll(stopReason)
+		b.messaging.CloseAll(stopReason)
 	}
 	b.stopGateways()
 	if b.server != nil {

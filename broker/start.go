@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
@@ -126,7 +127,8 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	if err := set.ResumeAMQP(); err != nil {
 		return err
 	}
-	b.server = amqp091.New(backend{b.metadata, b.logins}, b.amqpConfig(limits))
+	b.messaging = messaging.New(b.metadata, b.messagingConfig(limits))
+	b.server = amqp091.New(b.messaging, b.amqpConfig(limits))
 	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
 		b.life.Spawn(func() {
 			if err := b.server.Serve(l); err != nil {
@@ -134,7 +136,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 			}
 		})
 	}
-	b.operations.Serve(b.server)
+	b.operations.Serve(b.messaging, b.server)
 	b.life.Spawn(b.watchLog)
 	b.life.Spawn(b.metadata.Sweep)
 	b.life.Spawn(b.metadata.Spread)

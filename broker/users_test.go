@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/metrics"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -129,7 +129,7 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 // deletingCore runs a deletion right after the handshake first checks the vhost. That check is the
 // second call of View; the first call reads the cluster's name.
 type deletingCore struct {
-	amqp091.Metadata
+	messaging.Metadata
 	views int
 	then  func()
 }

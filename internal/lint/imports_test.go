@@ -39,6 +39,10 @@ var arrows = []forbidden{
 		"a lower layer must not import a higher one",
 	},
 	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "a lower layer must not import a higher one"},
+	{
+		[]string{"broker/internal/protocol"}, []string{"broker/internal/group", "queue", "log", "replicate"}, true,
+		"a protocol reaches the queues only through package messaging",
+	},
 	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},
 	{[]string{"queue", "internal/model/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }

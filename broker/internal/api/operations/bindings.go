@@ -1,7 +1,7 @@
 package operations
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -32,7 +32,7 @@ func (s *Source) BindingsTo(vhost, destination string, toExchange bool) (binding
 
 // appendDefaultBindings appends, for each queue, its binding to the default exchange.
 func appendDefaultBindings(bindings []apitypes.Binding, queues ...*topology.Queue) []apitypes.Binding {
-	for _, q := range amqp091.WithoutHiddenQueues(queues) {
+	for _, q := range messaging.WithoutHiddenQueues(queues) {
 		bindings = append(bindings, apitypes.Binding{Vhost: q.Vhost, Destination: q.Name, DestinationType: "queue", RoutingKey: q.Name})
 	}
 	return bindings

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -22,7 +22,7 @@ func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (nam
 	}
 	s.View(func(state *topology.State) {
 		queues, _ := state.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return table }, nil, more...)
-		for _, q := range amqp091.WithoutHiddenQueues(queues) {
+		for _, q := range messaging.WithoutHiddenQueues(queues) {
 			names = append(names, q.Name)
 		}
 	})
@@ -46,7 +46,7 @@ func (s *Source) Totals(queues []apitypes.Queue) figures.Totals {
 	s.View(func(state *topology.State) {
 		totals.Vhosts, totals.Exchanges, totals.Bindings = state.Count()
 	})
-	s.server.Count(&totals)
+	s.messaging.Count(&totals)
 	totals.QueuesCreated, totals.QueuesDeleted = s.Counters.QueuesCreated.Load(), s.Counters.QueuesDeleted.Load()
 	totals.Duplicates, totals.TooOld = s.Counters.Duplicates.Load(), s.Counters.TooOld.Load()
 	totals.Events, totals.Deaths = s.Counters.Events()
@@ -57,14 +57,14 @@ func (s *Source) VhostCounters() map[string]figures.Counters {
 	if !s.hasServer.Load() {
 		return nil
 	}
-	return s.server.VhostCounters()
+	return s.messaging.VhostCounters()
 }
 
 func (s *Source) ClientCases(now time.Time) apitypes.ClientCases {
 	if !s.Life.Ready() {
 		return nil
 	}
-	cases := s.server.ClientCases(now)
+	cases := s.messaging.ClientCases(now)
 	cases[apitypes.ReasonUnroutable] = slices.DeleteFunc(cases[apitypes.ReasonUnroutable], s.isCured)
 	return cases
 }
@@ -82,21 +82,21 @@ func (s *Source) Connections() []apitypes.Connection {
 	if !s.Life.Ready() {
 		return nil
 	}
-	return s.server.ListConnections()
+	return s.messaging.ListConnections()
 }
 
 func (s *Source) Channels() []apitypes.Channel {
 	if !s.Life.Ready() {
 		return nil
 	}
-	return s.server.ListChannels()
+	return s.messaging.ListChannels()
 }
 
 func (s *Source) Consumers() []apitypes.Consumer {
 	if !s.Life.Ready() {
 		return nil
 	}
-	return s.server.ListConsumers()
+	return s.messaging.ListConsumers()
 }
 
 func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
@@ -110,7 +110,7 @@ func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
 }
 
 func (s *Source) CloseConnection(name, reason string) error {
-	if !s.Life.Ready() || !s.server.CloseConnection(name, reason) {
+	if !s.Life.Ready() || !s.messaging.CloseConnection(name, reason) {
 		return apitypes.ErrNotFound
 	}
 	return nil

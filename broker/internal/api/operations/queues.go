@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/group/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -24,14 +24,14 @@ func (s *Source) Queues() []apitypes.Queue {
 	if s.Life.Ready() {
 		s.Counters.Totals.KeepOnly(records)
 	}
-	return s.describe(amqp091.WithoutHiddenQueues(records))
+	return s.describe(messaging.WithoutHiddenQueues(records))
 }
 
 // LedQueues implements httpserver.Source.
 func (s *Source) LedQueues() []apitypes.Queue {
 	records := read(s, (*topology.State).UnsortedQueues)
 	leads := make(map[entry.GroupID]bool)
-	records = slices.DeleteFunc(amqp091.WithoutHiddenQueues(records), func(q *topology.Queue) bool {
+	records = slices.DeleteFunc(messaging.WithoutHiddenQueues(records), func(q *topology.Queue) bool {
 		if _, known := leads[q.Group]; !known {
 			leader, _ := s.home(q.Group)
 			leads[q.Group] = leader == s.Name
@@ -89,7 +89,7 @@ func (s *Source) QueueNames() []apitypes.QueueName {
 		return known.list
 	}
 	records := read(s, (*topology.State).UnsortedQueues)
-	records = amqp091.WithoutHiddenQueues(records)
+	records = messaging.WithoutHiddenQueues(records)
 	names := &queueNames{version, make([]apitypes.QueueName, len(records))}
 	for i, q := range records {
 		names.list[i] = apitypes.QueueName{Vhost: q.Vhost, Name: q.Name}
@@ -119,7 +119,7 @@ func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer,
 	}
 	var consumers []apitypes.Consumer
 	if s.Life.Ready() {
-		consumers = s.server.ConsumersOf(record.ID)
+		consumers = s.messaging.ConsumersOf(record.ID)
 	}
 	return s.describe([]*topology.Queue{record})[0], consumers, nil
 }
@@ -130,7 +130,7 @@ func (s *Source) Holders(vhost, name string) []apitypes.Holder {
 	if record == nil || !s.Life.Ready() {
 		return nil
 	}
-	return s.server.HoldersOf(record.ID)
+	return s.messaging.HoldersOf(record.ID)
 }
 
 // describe returns the queues with their counts. The running totals, such as the number of acks,
@@ -156,7 +156,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	var owners map[string]string
 	for i, q := range records {
 		if q.Owner != "" && owners == nil && s.Life.Ready() {
-			owners = s.server.ConnectionNames()
+			owners = s.messaging.ConnectionNames()
 		}
 		byGroup[q.Group] = append(byGroup[q.Group], i)
 		queues[i] = apitypes.Queue{

@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/node/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
@@ -78,14 +79,15 @@ type Components struct {
 }
 
 // Source implements httpserver.Source and httpserver.Authenticator. The broker serves HTTP while it is still
-// starting. So methods must not use Components before Open is called, and must not use s.server
-// before Serve is called.
+// starting. So methods must not use Components before Open is called, and must not use s.messaging
+// and s.server before Serve is called.
 type Source struct {
 	Config
 	Components
 	isOpen    atomic.Bool
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
+	messaging *messaging.Service
 	server    *amqp091.Server
 	clients   struct {
 		sync.Mutex
@@ -102,9 +104,9 @@ func (s *Source) Open(c Components) {
 	s.isOpen.Store(true)
 }
 
-// Serve gives the AMQP server to the source. It is called before the broker is ready.
-func (s *Source) Serve(server *amqp091.Server) {
-	s.server = server
+// Serve gives the messaging service and the AMQP server to the source. It is called before the broker is ready.
+func (s *Source) Serve(service *messaging.Service, server *amqp091.Server) {
+	s.messaging, s.server = service, server
 	s.hasServer.Store(true)
 }
 
@@ -189,7 +191,7 @@ func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {
 		}
 	})
 	if s.Life.Ready() {
-		s.server.CountExchanges(exchanges)
+		s.messaging.CountExchanges(exchanges)
 	}
 	return exchanges
 }

@@ -1,6 +1,6 @@
 // Package overdue finds the deliveries that a client has held for longer than their consumer timeout.
 // It owns the schedule of the checks and the rule for a delivery's age. It starts no goroutine and has no
-// clock of its own, so the simulation runs the same code as an AMQP connection.
+// clock of its own, so the simulation runs the same code as a client's connection.
 package overdue
 
 import (
@@ -17,7 +17,7 @@ const (
 )
 
 // Connection is the client connection that a Timer watches. An S identifies a source of deliveries: a
-// consumer, or a channel's basic.get from one queue.
+// consumer, or a channel's gets from one queue.
 type Connection[S comparable] interface {
 	// Now and AfterFunc are the connection's clock, as in package time. AfterFunc must not call f itself.
 	Now() time.Time

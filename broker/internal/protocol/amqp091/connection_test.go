@@ -6,14 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // silentGroup takes submissions and never answers them, like a group without a majority.
-type silentGroup struct{ Group }
+type silentGroup struct{ messaging.Group }
 
 func (silentGroup) Submit(*gateway.Submission) {}
 
@@ -21,17 +23,13 @@ func (silentGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 
 // A connection can be closed even while its reader waits for a group that has no majority.
 func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
-	s := newTestServer(withQueue(t, "q"), silentGroup{})
+	s := newTestServer(fakes.WithQueue(t, "q"), silentGroup{})
 	client, socket := net.Pipe()
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		s.ServeConn(t.Context(), socket)
-	}()
+	s.start(t.Context(), socket)
 	go func() {
 		m := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})
 		m = amqp.AppendContent(m, 1, 131072, []byte{0, 0}, []byte(strings.Repeat("x", 100_000)))
-		for b := openingFrames(); ; b = m {
+		for b := fakes.OpeningFrames(); ; b = m {
 			if _, err := client.Write(b); err != nil {
 				return
 			}
@@ -52,13 +50,13 @@ func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 		}
 	}()
 	wait.For(t, "the reader to wait for the group", func() bool {
-		list := s.connections.list()
-		return len(list) == 1 && list[0].stalls.now()
+		c, ok := open(s)["pipe"]
+		return ok && c.Stalled()
 	})
-	s.connections.list()[0].fail(amqp.ConnectionForced("user '%s' is deleted", "guest"))
+	open(s)["pipe"].Fail(amqp.ConnectionForced("user '%s' is deleted", "guest"))
 	if m := <-closed; m.ReplyCode != 320 || m.ReplyText != "CONNECTION_FORCED - user 'guest' is deleted" {
 		t.Errorf("closed with %d %q, want 320 for a deleted user", m.ReplyCode, m.ReplyText)
 	}
 	client.Close()
-	<-served
+	s.serving.Wait()
 }

@@ -12,10 +12,10 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -33,14 +33,11 @@ var errNoLogin = errors.New("the client left without a login")
 
 // session holds the parameters negotiated in the handshake.
 type session struct {
-	user, vhost string
-	mechanism   string
-	properties  amqp.Table // the client's properties
-	channelMax  uint16
-	frameMax    uint32
-	heartbeat   time.Duration
-	tls         *tls.ConnectionState // nil without TLS
-	can         capabilities
+	mechanism  string
+	channelMax uint16
+	frameMax   uint32
+	tls        *tls.ConnectionState // nil without TLS
+	can        capabilities
 }
 
 // capabilities lists the optional parts of the protocol that a client understands.
@@ -48,8 +45,6 @@ type capabilities struct {
 	blocked      bool // connection.blocked
 	cancelNotify bool // basic.cancel from the broker (consumer_cancel_notify)
 	authFailure  bool // connection.close after a refused login (authentication_failure_close)
-	link         bool // the client is a link: see entry.LinkProperty
-	bridge       bool // the client is a migration of this broker: see bridged.go
 }
 
 func clientCapabilities(properties amqp.Table) capabilities {
@@ -58,23 +53,7 @@ func clientCapabilities(properties amqp.Table) capabilities {
 		yes, _ := table[name].(bool)
 		return yes
 	}
-	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close"), properties[entry.LinkProperty] == true, false}
-}
-
-// clientName returns the client's connection name or product, for the log.
-func (s *session) clientName() string {
-	for _, key := range []string{"connection_name", "product"} {
-		if name, ok := s.properties[key].(string); ok {
-			return name
-		}
-	}
-	return ""
-}
-
-// givenName returns the name that the client gave the connection, or "".
-func (s *session) givenName() string {
-	name, _ := s.properties["connection_name"].(string)
-	return name
+	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close")}
 }
 
 // clusterNodesKey is the server property that lists the client URLs of the cluster's brokers,
@@ -119,25 +98,17 @@ func serverProperties(c Config) amqp.Table {
 // propertiesFor returns the server properties for a client at an address.
 func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	properties := maps.Clone(s.properties)
-	s.metadata.View(func(state *topology.State) {
-		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
-		if members := state.Members(); members != nil {
-			properties[entry.ClusterIDProperty] = fmt.Sprintf("%016x", members.Cluster)
-		}
-		// Below LinkLevel, a queue's arrival in a new group is not recorded, so a link's retry could be lost: see appendProducer.
-		if state.FormatLevel() >= topology.LinkLevel {
-			capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
-			capabilities[entry.LinkProducerCapability] = true
-			if s.identifies(state) {
-				capabilities[entry.IdentityCapability] = true
-			}
-			if state.FormatLevel() >= topology.ReleaseLevel {
-				capabilities[entry.LinkReturnsCapability] = true
-			}
-			properties["capabilities"] = capabilities
-		}
-	})
-	if nodes := s.config.Cluster.ClientAddresses(client); len(nodes) > 0 {
+	greeting := s.service.Greeting()
+	properties["cluster_name"] = greeting.ClusterName
+	if greeting.ClusterID != "" {
+		properties[entry.ClusterIDProperty] = greeting.ClusterID
+	}
+	capabilities := maps.Clone(properties["capabilities"].(amqp.Table))
+	for _, name := range greeting.ForLinks {
+		capabilities[name] = true
+	}
+	properties["capabilities"] = capabilities
+	if nodes := s.config.ClientAddresses(client); len(nodes) > 0 {
 		properties[clusterNodesKey] = nodes
 	}
 	return properties
@@ -146,7 +117,7 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 // handshake runs the connection from the protocol header until connection.open-ok. During the
 // handshake only the calling goroutine uses the socket. On an error, handshake sends the client the
 // same reply as RabbitMQ would.
-func (c *connection) handshake(ctx context.Context) error {
+func (c *connection) handshake(ctx context.Context, name string) error {
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
 	if secure, ok := c.socket.(*tls.Conn); ok {
 		if err := secure.HandshakeContext(ctx); err != nil {
@@ -162,18 +133,20 @@ func (c *connection) handshake(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := c.authenticate(ctx); err != nil {
+	client := messaging.Client{Name: name, Log: c.log}
+	_, client.InProcess = c.socket.(inProcessConn)
+	if err := c.authenticate(ctx, &client); err != nil {
 		return err
 	}
-	if err := c.tune(); err != nil {
+	if err := c.tune(&client); err != nil {
 		return err
 	}
-	if err := c.connectionOpen(); err != nil {
+	if err := c.connectionOpen(client); err != nil {
 		return err
 	}
 	err := c.socket.SetDeadline(time.Time{})
 	if err != nil { // Another goroutine has just closed the socket.
-		c.unlist()
+		c.Withdraw()
 	}
 	return err
 }
@@ -235,7 +208,7 @@ func (c *connection) awaitClose() {
 }
 
 // authenticate sends connection.start and checks the credentials of start-ok.
-func (c *connection) authenticate(ctx context.Context) error {
+func (c *connection) authenticate(ctx context.Context, client *messaging.Client) error {
 	start := &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.RemoteAddr()),
 		Mechanisms: mechanisms, Locales: "en_US",
@@ -250,8 +223,8 @@ func (c *connection) authenticate(ctx context.Context) error {
 		return err
 	}
 	s := &c.session
-	s.properties, s.mechanism, s.can = ok.ClientProperties, ok.Mechanism, clientCapabilities(ok.ClientProperties)
-	s.can.bridge = c.isLocalLink() && ok.ClientProperties[entry.BridgeProperty] == true
+	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
+	c.heartbeat.isLapin = ok.ClientProperties["product"] == "lapin"
 	user, password, known, err := credentials(ok.Mechanism, ok.Response)
 	switch {
 	case !known:
@@ -269,7 +242,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 		}
 		return fmt.Errorf("user %q: %w", user, err)
 	}
-	s.user, c.user = user, user
+	client.User, client.Properties, client.HearsCancels = user, ok.ClientProperties, s.can.cancelNotify
 	return nil
 }
 
@@ -278,11 +251,11 @@ func (c *connection) admit(ctx context.Context, user, password string) error {
 	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == user {
 		return nil
 	}
-	return c.server.metadata.Authenticate(ctx, user, password, c.socket.RemoteAddr())
+	return c.server.config.Authenticate(ctx, user, password, c.socket.RemoteAddr())
 }
 
 // tune negotiates the limits of the connection.
-func (c *connection) tune() error {
+func (c *connection) tune(client *messaging.Client) error {
 	config := c.server.config
 	offer := &amqp.ConnectionTune{
 		ChannelMax: config.ChannelMax, FrameMax: config.FrameMax,
@@ -300,9 +273,9 @@ func (c *connection) tune() error {
 	if refusal != nil {
 		return c.refuse(refusal)
 	}
-	c.session.heartbeat = time.Duration(ok.Heartbeat) * time.Second
-	c.frameMax = c.session.frameMax
-	c.reader.SetMaxFrame(c.frameMax)
+	client.Heartbeat = time.Duration(ok.Heartbeat) * time.Second
+	c.heartbeat.period = client.Heartbeat / 2
+	c.reader.SetMaxFrame(c.session.frameMax)
 	return nil
 }
 
@@ -322,38 +295,21 @@ func negotiate(offer *amqp.ConnectionTune, ok *amqp.ConnectionTuneOk) (channelMa
 	return channelMax, frameMax, refusal
 }
 
-// connectionOpen checks the vhost and adds the connection to the server's open connections.
-func (c *connection) connectionOpen() error {
+// connectionOpen connects the client to the messaging service.
+func (c *connection) connectionOpen(client messaging.Client) error {
 	var open amqp.ConnectionOpen
 	if err := c.readMethod(&open); err != nil {
 		return err
 	}
-	s := &c.session
-	s.vhost = open.VirtualHost
+	client.Vhost = open.VirtualHost
+	// Connect before sending open-ok, so that a client finds its own connection in the list.
 	var refusal *amqp.Error
-	c.server.metadata.View(func(state *topology.State) { refusal = state.CheckVhost(s.user, s.vhost) })
-	if refusal != nil {
+	if c.Connection, refusal = c.server.service.Connect(client, peer{c}); refusal != nil {
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
-	c.vhost = s.vhost
-	if refusal := c.countConnection(); refusal != nil {
-		return c.refuse(refusal.At(amqp.IDConnectionOpen))
-	}
-	// Add the connection before sending open-ok, so that a client finds its own connection in the list.
-	if refusal := c.server.connections.add(c); refusal != nil {
-		c.uncountConnection()
-		return c.refuse(refusal.At(amqp.IDConnectionOpen))
-	}
-	// The user or the vhost may have been deleted since the first check, so check again. Any later
-	// deletion is handled by CloseOrphans, which can now find the connection.
-	c.server.metadata.View(func(state *topology.State) { refusal = state.CheckVhost(s.user, s.vhost) })
-	if refusal != nil {
-		c.unlist()
-		return c.refuse(refusal.At(amqp.IDConnectionOpen))
-	}
-	c.server.config.Sockets.Keep(c.socket)
+	c.server.opened(c)
 	if err := c.writeMethod(&amqp.ConnectionOpenOk{}); err != nil {
-		c.unlist()
+		c.Withdraw()
 		return err
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 )
 
@@ -22,16 +23,16 @@ type heartbeat struct {
 		stopped bool
 	}
 	period         time.Duration // half an interval
+	isLapin        bool          // see pausesHeartbeats
 	received, sent uint64        // the connection's traffic counters at the last beat; owned by the timer
 	quiet          int           // beats since something was received; owned by the timer
 }
 
 // start starts the heartbeats, unless the handshake disabled them.
 func (h *heartbeat) start(c *connection) {
-	if c.session.heartbeat == 0 {
+	if h.period == 0 {
 		return
 	}
-	h.period = c.session.heartbeat / 2
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.timer = time.AfterFunc(pulse.Within(h.period), func() { h.beat(c) })
@@ -39,10 +40,10 @@ func (h *heartbeat) start(c *connection) {
 
 // beat runs on a timer's goroutine. Calls never overlap.
 func (h *heartbeat) beat(c *connection) {
-	if c.outbox.hasLeft() {
+	if c.HasLeft() {
 		return // Keep the connection: its last publishes may be waiting for an alarm to end.
 	}
-	stalled := c.stalls.now()
+	stalled := c.Stalled()
 	if h.quiet++; h.isAlive(c, stalled) {
 		h.quiet = 0
 	}
@@ -50,14 +51,14 @@ func (h *heartbeat) beat(c *connection) {
 	// as the timer fires.
 	if h.quiet > 4 {
 		if stalled {
-			c.giveUp(errHeartbeat)
+			c.GiveUp(errHeartbeat)
 		} else {
-			c.abort(errHeartbeat)
+			c.Abort(errHeartbeat)
 		}
 		return
 	}
 	if sent := c.sent.Load(); sent == h.sent {
-		c.outbox.sendHeartbeat()
+		c.SendHeartbeat()
 	} else {
 		h.sent = sent
 	}
@@ -102,7 +103,7 @@ func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 // nothing between connection.blocked and connection.unblocked, and RabbitMQ tolerates that. Only
 // the product name distinguishes lapin from a client that hangs.
 func (c *connection) pausesHeartbeats() bool {
-	return c.session.properties["product"] == "lapin" && c.outbox.blockState() == "blocked"
+	return c.heartbeat.isLapin && c.BlockState() == messaging.Blocked
 }
 
 func (h *heartbeat) stop() {

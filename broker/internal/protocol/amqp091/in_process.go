@@ -26,16 +26,10 @@ type inProcessConn struct {
 // RemoteAddr implements net.Conn.
 func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
 
-// isInProcess reports whether the connection belongs to the HTTP API. Such connections are exempt from
-// limits, so that limits can't lock out the operator.
-func (c *connection) isInProcess() bool {
-	_, is := c.socket.(inProcessConn)
-	return is
-}
-
-// isLocalLink reports whether the connection belongs to a link that runs on this broker.
-func (c *connection) isLocalLink() bool {
-	return c.isInProcess() && c.socket.RemoteAddr().Network() == entry.LinkNetwork
+// isLocalLink reports whether a socket belongs to a link that runs on this broker.
+func isLocalLink(socket net.Conn) bool {
+	conn, is := socket.(inProcessConn)
+	return is && conn.client.Network() == entry.LinkNetwork
 }
 
 // quietHandler logs records below Warn only if debug logging is on. It is used for the local ends of

@@ -3,11 +3,10 @@ package amqp091
 import (
 	"context"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
-
-// A handler is named after the AMQP class and method that it handles: for example, basicNack
-// handles basic.nack.
 
 // frame handles one frame of an open channel. On error it also returns the method that failed.
 // Publishes and acks are parsed in place, without an allocation.
@@ -22,8 +21,8 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	if err != nil {
 		return 0, err
 	}
-	if ch.incoming.expects != noContent {
-		return id, ch.incoming.unexpectedMethod()
+	if next, _, _ := ch.Expects(); next != messaging.NoPart {
+		return id, unexpectedFrame(next)
 	}
 	switch id {
 	case amqp.IDBasicPublish:
@@ -39,11 +38,43 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	if err != nil {
 		return id, err
 	}
+	ch.pending = id
 	return id, ch.method(ctx, m)
 }
 
-// method handles the AMQP methods that channel.frame does not handle itself. It passes
-// the methods of the AMQP classes basic, confirm and tx to basicMethod.
+func (ch *channel) basicAck(arguments []byte) error {
+	var m amqp.BasicAck
+	if err := m.Parse(arguments); err != nil {
+		return err
+	}
+	return ch.Settle(m.DeliveryTag, m.Multiple, messaging.Acked)
+}
+
+func (ch *channel) basicNack(arguments []byte) error {
+	var m amqp.BasicNack
+	if err := m.Parse(arguments); err != nil {
+		return err
+	}
+	return ch.Settle(m.DeliveryTag, m.Multiple, orRejected(messaging.Nacked, m.Requeue))
+}
+
+func (ch *channel) basicReject(arguments []byte) error {
+	var m amqp.BasicReject
+	if err := m.Parse(arguments); err != nil {
+		return err
+	}
+	return ch.Settle(m.DeliveryTag, false, orRejected(messaging.Requeued, m.Requeue))
+}
+
+// orRejected returns the outcome that a basic.nack or basic.reject asks for.
+func orRejected(back messaging.Outcome, requeue bool) messaging.Outcome {
+	if requeue {
+		return back
+	}
+	return messaging.Rejected
+}
+
+// method handles the methods of the classes channel and access, and passes the others on.
 func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelOpen:
@@ -51,65 +82,108 @@ func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	case *amqp.ChannelClose:
 		ch.channelClose()
 	case *amqp.ChannelFlow:
-		return ch.channelFlow(m)
+		if !m.Active { // Like RabbitMQ, the broker can't pause deliveries: clients use a prefetch limit instead.
+			return amqp.NotImplemented("active=false")
+		}
+		ch.reply(&amqp.ChannelFlowOk{Active: true})
 	case *amqp.AccessRequest:
 		ch.reply(&amqp.AccessRequestOk{Ticket: 1}) // Old clients send this. Tickets are ignored.
-	case *amqp.ExchangeDeclare:
-		return ch.exchangeDeclare(ctx, m)
-	case *amqp.ExchangeDelete:
-		return ch.exchangeDelete(ctx, m)
-	case *amqp.ExchangeBind:
-		return ch.exchangeBind(ctx, m)
-	case *amqp.ExchangeUnbind:
-		return ch.exchangeUnbind(ctx, m)
-	case *amqp.QueueDeclare:
-		return ch.queueDeclare(ctx, m)
-	case *amqp.QueueBind:
-		return ch.queueBind(ctx, m)
-	case *amqp.QueueUnbind:
-		return ch.queueUnbind(ctx, m)
-	case *amqp.QueuePurge:
-		return ch.queuePurge(ctx, m)
-	case *amqp.QueueDelete:
-		return ch.queueDelete(ctx, m)
 	default:
-		return ch.basicMethod(ctx, m)
+		return ch.topologyMethod(ctx, m)
 	}
 	return nil
 }
 
+// topologyMethod handles the methods of the classes exchange and queue, and passes the others on.
+func (ch *channel) topologyMethod(ctx context.Context, m amqp.Method) error {
+	switch m := m.(type) {
+	case *amqp.ExchangeDeclare:
+		if m.Passive {
+			return ch.replyOrFail(ch.FindExchange(m.Exchange), m.NoWait, &amqp.ExchangeDeclareOk{})
+		}
+		return ch.DeclareExchange(ctx, messaging.ExchangeSpec{
+			Name: m.Exchange, Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
+		}, ch.later(m.NoWait, &amqp.ExchangeDeclareOk{}))
+	case *amqp.ExchangeDelete:
+		return ch.DeleteExchange(ctx, m.Exchange, m.IfUnused, ch.later(m.NoWait, &amqp.ExchangeDeleteOk{}))
+	case *amqp.ExchangeBind:
+		return ch.Bind(ctx, topology.Binding{
+			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
+		}, ch.later(m.NoWait, &amqp.ExchangeBindOk{}))
+	case *amqp.ExchangeUnbind:
+		return ch.Unbind(ctx, topology.Binding{
+			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
+		}, ch.later(m.NoWait, &amqp.ExchangeUnbindOk{}))
+	case *amqp.QueueDeclare:
+		return ch.DeclareQueue(ctx, messaging.QueueSpec{
+			Name: m.Queue, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: m.Arguments,
+			Passive: m.Passive, SkipCounts: m.NoWait,
+		}, func(q messaging.QueueInfo) {
+			ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{Queue: q.Name, MessageCount: q.Messages, ConsumerCount: q.Consumers})
+		})
+	case *amqp.QueueBind:
+		b := topology.Binding{Source: m.Exchange, Destination: m.Queue, RoutingKey: m.RoutingKey, Arguments: m.Arguments}
+		return ch.Bind(ctx, b, ch.later(m.NoWait, &amqp.QueueBindOk{}))
+	case *amqp.QueueUnbind:
+		b := topology.Binding{Source: m.Exchange, Destination: m.Queue, RoutingKey: m.RoutingKey, Arguments: m.Arguments}
+		return ch.Unbind(ctx, b, ch.later(false, &amqp.QueueUnbindOk{}))
+	case *amqp.QueuePurge:
+		return ch.PurgeQueue(ctx, m.Queue, func(n uint32) { ch.replyUnless(m.NoWait, &amqp.QueuePurgeOk{MessageCount: n}) })
+	case *amqp.QueueDelete:
+		return ch.DeleteQueue(ctx, m.Queue, m.IfUnused, m.IfEmpty, func(n uint32) {
+			ch.replyUnless(m.NoWait, &amqp.QueueDeleteOk{MessageCount: n})
+		})
+	}
+	return ch.basicMethod(ctx, m)
+}
+
+// basicMethod handles the methods of the classes basic, confirm and tx.
 func (ch *channel) basicMethod(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.BasicQos:
-		return ch.basicQos(m)
+		return ch.replyOrFail(ch.basicQos(m), false, &amqp.BasicQosOk{})
 	case *amqp.BasicConsume:
-		return ch.basicConsume(ctx, m)
+		noWait := m.NoWait // The group keeps the callback, which must not keep large arguments alive.
+		return ch.Consume(ctx, messaging.ConsumerSpec{
+			Queue: m.Queue, Tag: m.ConsumerTag, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: m.Arguments,
+		}, func(tag string) { ch.replyUnless(noWait, &amqp.BasicConsumeOk{ConsumerTag: tag}) })
 	case *amqp.BasicCancel:
-		return ch.basicCancel(m)
+		ch.Cancel(m.ConsumerTag, !m.NoWait)
+		return nil
 	case *amqp.BasicGet:
-		return ch.basicGet(ctx, m)
+		return ch.Get(ctx, m.Queue, m.NoAck)
 	case *amqp.BasicRecover:
-		return ch.basicRecover(m.Requeue, true)
+		return ch.replyOrFail(ch.basicRecover(m.Requeue), false, &amqp.BasicRecoverOk{})
 	case *amqp.BasicRecoverAsync:
-		return ch.basicRecover(m.Requeue, false)
+		return ch.basicRecover(m.Requeue)
 	case *amqp.ConfirmSelect:
-		return ch.confirmSelect(m)
+		return ch.replyOrFail(ch.EnableConfirms(), m.NoWait, &amqp.ConfirmSelectOk{})
 	case *amqp.TxSelect:
-		return ch.txSelect()
+		return ch.replyOrFail(ch.EnableTransactions(), false, &amqp.TxSelectOk{})
 	case *amqp.TxCommit:
-		return ch.txCommit(ctx)
+		return ch.Commit(ctx, ch.later(false, &amqp.TxCommitOk{}))
 	case *amqp.TxRollback:
-		return ch.txRollback()
+		return ch.replyOrFail(ch.Rollback(), false, &amqp.TxRollbackOk{})
 	}
 	return amqp.CommandInvalid("unimplemented method")
 }
 
-// channelFlow answers a client that asks for deliveries to resume. Like RabbitMQ, the broker can't
-// pause deliveries: clients use a prefetch limit instead.
-func (ch *channel) channelFlow(m *amqp.ChannelFlow) error {
-	if !m.Active {
-		return amqp.NotImplemented("active=false")
+func (ch *channel) basicQos(m *amqp.BasicQos) error {
+	switch {
+	case m.PrefetchSize != 0:
+		return amqp.NotImplemented("prefetch_size!=0 (%d)", m.PrefetchSize)
+	case m.Global:
+		ch.SetSharedPrefetch(uint32(m.PrefetchCount))
+	default:
+		ch.SetPrefetch(uint32(m.PrefetchCount))
 	}
-	ch.reply(&amqp.ChannelFlowOk{Active: true})
+	return nil
+}
+
+func (ch *channel) basicRecover(requeue bool) error {
+	if !requeue {
+		return amqp.NotImplemented("requeue=false")
+	}
+	ch.RequeueAll()
 	return nil
 }

@@ -1,0 +1,115 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Metadata gives access to the topology and the broker's queues. All methods are safe from any
+// goroutine. Methods that take a context may wait for other brokers.
+type Metadata interface {
+	// View runs f with the topology under a read lock. The function f must not block. It must not keep
+	// anything that it reads, except *topology.Queue and *topology.Exchange records, which are
+	// immutable.
+	View(f func(*topology.State))
+	// Version returns a number that changes with every change of the topology. A computed route
+	// stays valid as long as that number is the same, and beyond that while its topology.Basis holds.
+	Version() uint64
+	// Relocations returns a number that changes with every step of a queue's relocation. That number
+	// changes before Version does.
+	Relocations() uint64
+	// FormatLevel returns the cluster's format level, which selects the data formats that the brokers
+	// may write. See topology.FormatLevel.
+	FormatLevel() uint64
+	// Change proposes ops that were built with the topology.Append… functions. It returns their results
+	// once this broker has applied the ops.
+	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
+	// retried later.
+	DeleteOwned(ctx context.Context, owner string) error
+	// Add is like Change, for ops that create an object. It returns an *amqp.Error with code 406 if
+	// there is no room for the object.
+	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	// DeclareQueue creates the queue in a group and registers it. The backend fills in the fields ID,
+	// Group, Broker and Boot. If a queue of that name exists, DeclareQueue returns that queue and
+	// false. The caller then compares the existing queue with the requested one.
+	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
+	// DeleteQueue deletes q and returns how many messages it held. It returns an *amqp.Error with code
+	// 406 if ifUnused or ifEmpty forbids the deletion.
+	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
+	// PurgeQueue deletes the ready messages of q and returns their number.
+	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
+	// QueueCounts returns the numbers of ready messages and of consumers of q. The
+	// error is queue.ErrNoQueue when q is registered but its group does not have it.
+	QueueCounts(ctx context.Context, q *topology.Queue) (ready uint64, consumers int, err error)
+	// UnregisterMissing removes q from the registry if q does not exist in its group.
+	UnregisterMissing(ctx context.Context, q *topology.Queue) error
+	// MemoryGroup returns this broker's group of in-memory queues.
+	MemoryGroup() entry.GroupID
+}
+
+// Group is a connection's handle to a queue group, whichever broker leads it. All methods return at
+// once and are safe from any goroutine; calls from one goroutine take effect in order. Callbacks
+// run on the group's goroutine and must not block.
+type Group interface {
+	// Submit submits ops to the group. The messages in Submission.Settlements immediately stop counting
+	// toward the prefetch limit, before the ops are committed.
+	Submit(*gateway.Submission)
+	// Attach adds a consumer. The callback runs before the consumer's first delivery.
+	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
+	// Detach removes a consumer. No delivery arrives after the callback has been called.
+	Detach(id queue.ConsumerID, done func())
+	// Call sends a request to the leader. The callback gets the reply, or nil if the broker stops.
+	Call(m *gateway.Message, answer func(*gateway.Message))
+	// Leave is like Detach, for a consumer that follows its queue to another group.
+	Leave(id queue.ConsumerID, done func())
+	// Precedence returns a consumer's rank, so that the consumer can keep that rank in another group:
+	// see queue.Consumer.
+	Precedence(id queue.ConsumerID) uint64
+	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
+	// consumer, written lists those messages, and Credit settles them.
+	Credit(id queue.ConsumerID, n int, written []entry.Range)
+	// Limit sets a channel's shared prefetch (see Channel.SetSharedPrefetch).
+	Limit(channel queue.ChannelID, prefetch uint32)
+	// Get takes one message for Channel.Get. If the reply's callback GetReply.Written is set, the caller
+	// must call it when the message has been written to the socket.
+	Get(q entry.QueueID, channel queue.ChannelID, noAck bool, done func(gateway.GetReply))
+	// DeadLetter hands over messages that the channel rejected. The caller must not also submit an op
+	// that settles them. The callback runs when the messages are dead-lettered, or when the broker stops.
+	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
+	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. The callback
+	// runs when the requeue is applied.
+	CloseChannel(channel queue.ChannelID, done func())
+	// OwnershipOf reports whether the channel still owns a delivery after a pause of this process.
+	// During a long pause the leader may give the message to another consumer. Each pause starts a new
+	// epoch. The argument arrived is the delivery's epoch, and the argument now is the current epoch;
+	// see stale.go.
+	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
+}
+
+// Bodies reads message bodies, for one goroutine.
+type Bodies interface {
+	// Content returns a message's content, which is valid until the next call.
+	Content(entry.GroupID, entry.Ref) (entry.Content, error)
+	// Session returns the session for a message's entry.Identity. The call invalidates the content
+	// that Content last returned.
+	Session(entry.GroupID, entry.Ref) (entry.SessionID, error)
+	// Expect announces which messages the next calls of Content will read.
+	Expect(gateway.UpcomingBodies)
+	// Release frees the memory that is kept for the next call of Content. It is called before an idle
+	// period.
+	Release()
+}
+
+// Cluster is the service's view of the other brokers. Its methods must not block.
+type Cluster interface {
+	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
+	UseElsewhere(topology.LimitOf) topology.Use
+	// AnnounceSoon is called when this broker's number of connections or channels changes for a vhost
+	// or user that has limits.
+	AnnounceSoon()
+}

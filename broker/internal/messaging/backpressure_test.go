@@ -1,0 +1,131 @@
+package messaging
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+// sender is a connection that submits to one group.
+type sender struct {
+	*outbox
+	to groupWindow
+}
+
+func newSender(shared *sharedWindow) *sender {
+	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
+}
+
+// submit waits for room in the window. The method "try" does not wait, and the method "complete"
+// ends a submission.
+func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
+func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
+
+func (s *sender) complete(size int) {
+	s.mu.Lock()
+	s.to.release(size)
+	s.release(&s.mu.submissions, size)
+	s.mu.Unlock()
+	s.to.shared.wakeNext()
+}
+
+func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
+	var all sharedWindows
+	shared := all.of(1)
+	some, other := newSender(shared), newSender(shared)
+	some.submit(maxSharedBytes - 1)
+	if !other.try(2) {
+		t.Error("a connection with nothing in flight had to wait, want its submission admitted")
+	}
+	if other.try(1) {
+		t.Error("a submission was admitted although the shared window is full")
+	}
+	if !newSender(all.of(2)).try(2) || !(&sender{outbox: other.outbox, to: groupWindow{shared: all.of(2)}}).try(2) {
+		t.Error("submissions to one group block submissions to another group")
+	}
+	some.complete(maxSharedBytes - 1)
+	if !other.try(1) {
+		t.Error("the submission is refused although there is room again")
+	}
+	for shared.count.Load() < maxSharedCount {
+		newSender(shared).submit(1)
+	}
+	if other.try(1) {
+		t.Error("more than maxSharedCount submissions are in flight")
+	}
+}
+
+// A connection's own submissions may be stuck: for example, acks are stuck in a group that has no
+// majority. The connection must still proceed when other connections make room.
+func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var shared sharedWindow
+		full := newSender(&shared)
+		full.submit(maxSharedBytes)
+		submitted := make(chan int, 3)
+		waiting := make([]*sender, cap(submitted))
+		for i := range waiting {
+			waiting[i] = newSender(&shared)
+			waiting[i].submit(1) // This submission never completes.
+			go func() { waiting[i].submit(1); submitted <- i }()
+			synctest.Wait()
+		}
+		if len(submitted) > 0 {
+			t.Error("a submission was admitted although the shared window is full")
+		}
+		full.complete(maxSharedBytes)
+		synctest.Wait()
+		if len(submitted) != cap(submitted) {
+			t.Fatalf("%d of %d submissions proceeded, want all: there is room", len(submitted), cap(submitted))
+		}
+		for i := range waiting {
+			if got := <-submitted; got != i {
+				t.Errorf("sender %d proceeded, want sender %d", got, i)
+			}
+		}
+		if len(shared.mu.waiters) > 0 || shared.waiting.Load() > 0 {
+			t.Errorf("%d waiters are left, want none", len(shared.mu.waiters))
+		}
+	})
+}
+
+// A submission that stops waiting must leave the list of waiters. Otherwise that submission would
+// get the next wakeup, and the other waiters would never wake.
+func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var shared sharedWindow
+		full := newSender(&shared)
+		full.submit(maxSharedBytes)
+		submitted := make(chan string, 4)
+		wait := func(name string) *sender {
+			s := newSender(&shared)
+			s.submit(1)
+			go func() { s.submit(1); submitted <- name }()
+			synctest.Wait()
+			return s
+		}
+		completed, killed, closed := wait("completed"), wait("killed"), wait("closed")
+		wait("other")
+		expect := func(want string) {
+			synctest.Wait()
+			select {
+			case got := <-submitted:
+				if got != want {
+					t.Errorf("the sender named '%s' proceeded, want the sender named '%s'", got, want)
+				}
+			default:
+				t.Errorf("the sender named '%s' is still waiting, want it to proceed", want)
+			}
+		}
+		completed.complete(1)
+		expect("completed")
+		killed.kill()
+		expect("killed")
+		closed.mu.Lock()
+		closed.mu.closing = true
+		closed.room.Broadcast()
+		closed.mu.Unlock()
+		expect("closed")
+		full.complete(maxSharedBytes)
+		expect("other")
+	})
+}

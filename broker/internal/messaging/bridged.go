@@ -1,0 +1,66 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// maxBridgedDeliveries keeps a delivery count from another broker within the 16 bits that a queue stores.
+const maxBridgedDeliveries = 1 << 15
+
+// takeBridgeHeader applies entry.BridgeHeader to the publish that is arriving, and returns the
+// properties without that header. The message still goes to the one queue that its route names.
+// REQUIRES: the connection belongs to a migration, and the publish goes to the default exchange.
+func (ch *Channel) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProperties {
+	headers, _ := properties.Headers()
+	field, found := headers.Lookup(entry.BridgeHeader)
+	if !found || field.Type != 'F' {
+		return properties
+	}
+	origin, in, c := amqp.RawTable(field.Bytes), &ch.incoming, ch.conn
+	count, _ := origin.Lookup("deliveries")
+	deliveries, _ := count.Integer()
+	var settings queue.Settings
+	var deduplicates bool
+	c.service.metadata.View(func(s *topology.State) {
+		if q := s.Queue(c.vhost, string(in.route.key)); q != nil {
+			settings, deduplicates = queueargs.Settings(q), q.Deduplication().Header != ""
+		}
+	})
+	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would
+	// dead-letter a copy each time. Nor may a queue drop the message because it knows the message's key.
+	if deliveries > 0 || settings.Refuses() || deduplicates {
+		in.options.Sequence = 0 // An op is either restored or idempotent.
+		in.options.Restored = &queueargs.Restored{
+			Deliveries: uint32(min(max(deliveries, 0), maxBridgedDeliveries)), Expires: settings.Expires, MessageTTL: settings.MessageTTL,
+		}
+	}
+	// The old broker deletes the message after the confirm, so the confirm has to wait for the commit.
+	in.options.MinQuorum = c.service.quorums.Load().Stronger(in.options.MinQuorum, replicate.QuorumMajority)
+	if len(in.route.targets) > 0 { // A returned message keeps the address of its publish.
+		r := *in.route
+		r.exchange, r.key = shortText(origin, "exchange"), shortText(origin, "key")
+		in.route = &r
+	}
+	return properties.AppendWithout(nil, entry.BridgeHeader)
+}
+
+// shortText returns a copy of a table's string, cut to the length of an AMQP short string.
+func shortText(table amqp.RawTable, name string) []byte {
+	field, _ := table.Lookup(name)
+	text, _ := field.Text()
+	return append([]byte(nil), text[:min(len(text), 255)]...)
+}
+
+// priority returns the consumer's priority in its queue's group.
+func (s *consumer) priority() int32 {
+	priority := consumerPriority(s.arguments)
+	if priority < 0 && s.channel.conn.bridge {
+		return queue.BridgePriority
+	}
+	return priority
+}

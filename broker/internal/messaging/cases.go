@@ -1,0 +1,43 @@
+package messaging
+
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+// ClientCases looks at this broker's clients, and returns the cases that need attention. One goroutine
+// must call it every few seconds, because each call measures the time since the earlier calls. It takes
+// O(channels) time, and at worst O(unacked deliveries) if consumers share a channel.
+func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
+	return apitypes.ClientCases{
+		apitypes.ReasonStuckConsumers: s.stuckConsumers(now),
+		apitypes.ReasonRedeliveryLoop: s.incidents.Loops(now),
+		apitypes.ReasonUnroutable:     s.incidents.Unroutable(now),
+	}
+}
+
+// noteUnroutable counts a publish that reached no queue. Only the exchange's first such publish after
+// each look takes a lock.
+func (ch *Channel) noteUnroutable(r *route) {
+	c := ch.conn
+	if r.counts == nil || c.link || isReplyQueue(string(r.key)) || r.counts.unrouted.Add(1) > 1 {
+		return
+	}
+	exchange, key, details := string(r.exchange), string(r.key), ch.details()
+	latest := apitypes.Case{Vhost: c.vhost, Exchange: &exchange, RoutingKey: &key, Channel: &details}
+	c.service.incidents.AddUnroutable(&r.counts.unrouted, latest)
+}
+
+// noteRedelivery notes a redelivered message, if it has returned many times.
+func (s *Service) noteRedelivery(d *delivery) {
+	to, returns := d.to, max(d.deliveries, uint32(d.acquired))
+	if returns < incidents.ManyReturns || to.channel.conn.link {
+		return
+	}
+	s.incidents.AddReturned(to.queue.ID, d.message, func() apitypes.Case {
+		details := to.channel.details()
+		return apitypes.Case{Vhost: to.queue.Vhost, Queue: to.queue.Name, Channel: &details, ConsumerTag: to.tag, Returns: returns}
+	})
+}

@@ -1,0 +1,256 @@
+package messaging
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/confirmed"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// The states of a channel, in the order it passes through them. A channel is in the state channelFailed
+// from Fail until Forget.
+const (
+	channelOpen uint32 = iota
+	channelFailed
+	channelClosed
+)
+
+// channelMode says how a channel treats publishes. The mode is chosen only once.
+type channelMode = uint32
+
+const (
+	modePlain channelMode = iota
+	modeConfirm
+	modeTx
+)
+
+// Channel is an ordered stream of a client's requests. It has its own consumers, unacked deliveries,
+// confirms and transaction.
+//
+// The connection's reader owns the channel, and only the owner may call its methods. A request that has
+// to wait for other brokers takes a context and a callback, and continues on another goroutine. That
+// goroutine owns the channel until the request is done, so the reader must call Await before it uses
+// the channel again. Meanwhile the reader may serve other channels.
+//
+// Such a request ends in one of three ways: the method returns an error, Sink.Failed gets an error, or
+// the callback runs. The callback may run on any goroutine. It must not block, and usually calls Send.
+type Channel struct {
+	conn   *Connection
+	sink   Sink
+	number uint16
+	late   bool            // see TakesLatePublishes
+	id     queue.ChannelID // unique in the cluster
+	state  atomic.Uint32
+	busy   chan struct{} // nil when no request is waiting
+
+	mode      atomic.Uint32 // a channelMode
+	incoming  incoming
+	tx        *transaction
+	lastQueue string    // the last declared queue, which an empty name stands for
+	replies   *consumer // the last consumer of direct replies
+	// withoutAcks is set once the channel has used no-ack in Get or Consume.
+	withoutAcks bool
+
+	prefetch       atomic.Uint32 // for consumers created from now on
+	globalPrefetch atomic.Uint32 // see SetSharedPrefetch
+	freed          int           // deliveries settled since the last call of freePrefetch
+
+	groups        []*groupBuffer // the groups that know the channel's id
+	channelQueues map[channelQueueKey]*channelQueue
+	rejections    rejections
+	unacked       unacked // has a lock of its own
+
+	// Guarded by the outbox's mutex.
+	released bool // the channel no longer counts as open
+	counts   figures.Counters
+	confirms confirms
+	tags     map[string]*consumer
+	dying    unfinishedRejections
+	// Channel.deleting is the queue that the client is deleting on this channel. Channel.cancelled
+	// holds the tags of the channel's consumers on that queue. The client hears of their end after
+	// the answer to its request.
+	deleting       entry.QueueID
+	cancelled      []string
+	sharedPrefetch sharedPrefetch
+}
+
+// OpenChannel opens a channel, unless a limit is reached. The number names the channel in lists and logs.
+func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
+	if refusal := c.countChannel(); refusal != nil {
+		return nil, refusal
+	}
+	ch := &Channel{conn: c, sink: sink, number: number, id: c.service.newChannelID()}
+	c.service.counts.channelsOpened.Add(1)
+	c.service.crowd.Add(1)
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	if c.channels == nil {
+		c.channels = make(map[*Channel]struct{})
+	}
+	c.channels[ch] = struct{}{}
+	c.openChannels++
+	return ch, nil
+}
+
+// IsOpen reports whether the channel has neither failed nor been closed. Safe from any goroutine.
+func (ch *Channel) IsOpen() bool { return ch.state.Load() == channelOpen }
+
+// boundContext is a function that derives a context which ends when a request has waited too long.
+type boundContext = func(context.Context) (context.Context, context.CancelFunc)
+
+// begin gives ownership of the channel to a request that has to wait. Await blocks until the returned
+// function is called, from any goroutine.
+func (ch *Channel) begin() (done func()) {
+	busy := make(chan struct{})
+	ch.busy = busy
+	ch.conn.work.Add(1)
+	return func() {
+		close(busy)
+		ch.conn.work.Done()
+	}
+}
+
+// run calls the handler f, which may wait, on a new goroutine. It first submits the connection's
+// pending ops.
+func (ch *Channel) run(ctx context.Context, f func(context.Context) error) {
+	ch.runWithin(ctx, ch.conn.service.config.CallContext, f)
+}
+
+// runWithin is like run, but the given boundContext sets the request's timeout.
+func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(context.Context) error) {
+	ch.conn.flush()
+	done := ch.begin()
+	go func() {
+		defer done()
+		ctx, cancel := bound(ctx)
+		defer cancel()
+		if err := f(ctx); err != nil {
+			if cause := context.Cause(ctx); cause != nil && cause != context.Canceled && errors.Is(err, ctx.Err()) {
+				err = amqp.InternalError("%v", cause)
+			}
+			ch.sink.Failed(err)
+		}
+	}()
+}
+
+// Await blocks until the channel has no waiting request. The reader calls it before each use of the channel.
+func (ch *Channel) Await() {
+	if ch.busy != nil {
+		ch.awaitRequest()
+	}
+}
+
+func (ch *Channel) awaitRequest() {
+	ch.conn.flush()
+	ch.conn.wait(&ch.conn.slot, func() { ch.conn.relocations.whileIdle(func() { <-ch.busy }) })
+	ch.busy = nil
+}
+
+// Busy reports whether Await would block.
+func (ch *Channel) Busy() bool { return ch.busy != nil && !base.IsClosed(ch.busy) }
+
+// Send queues output for the client, if the channel is still open. Safe from any goroutine.
+func (ch *Channel) Send(encode Encode) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if ch.IsOpen() {
+		o.put(encode)
+	}
+}
+
+// Fail closes the channel because of an error, and tells the client with Sink.AppendClose. Call Flush
+// first if the caller is the reader: otherwise the channel's latest acks would come too late.
+func (ch *Channel) Fail(e *amqp.Error) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	failed := ch.state.CompareAndSwap(channelOpen, channelFailed)
+	if failed {
+		o.put(func(dst []byte) []byte { return ch.sink.AppendClose(dst, e) })
+	}
+	o.mu.Unlock()
+	if failed {
+		ch.conn.log.Info("channel closed", "channel", ch.number, "code", e.Code, "text", e.Text)
+		ch.release(func() {})
+		ch.dropContent()
+	}
+}
+
+// release detaches the channel's consumers and requeues its unacked messages. When all groups have
+// finished that work and the channel's dead letters, the callback runs, perhaps on a group's goroutine.
+// A partly received publish is kept.
+func (ch *Channel) release(done func()) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	open := !ch.released
+	if ch.released = true; open {
+		ch.conn.openChannels--
+	}
+	for _, s := range ch.tags {
+		ch.conn.removeConsumer(s.id)
+	}
+	ch.tags = nil
+	ch.sharedPrefetch.parked = nil
+	ch.confirms.closed, ch.confirms.tags = true, confirmed.Tags{}
+	o.mu.Unlock()
+	if open {
+		ch.conn.service.counts.channelsClosed.Add(1)
+		ch.conn.service.crowd.Add(-1)
+		ch.conn.uncountChannel()
+	}
+	ch.unacked.drop()
+	groups := ch.groups
+	ch.dropTransaction()
+	ch.groups, ch.channelQueues = nil, nil
+	wait := base.NewCountdown(len(groups)+1, done)
+	for _, b := range groups {
+		b.group.CloseChannel(ch.id, wait.Done)
+	}
+	ch.afterRejections(wait.Done)
+}
+
+// Close closes the channel at the client's request. It queues the answer once all unacked messages are
+// requeued or the wait times out. The channel is busy until then. A group without a leader requeues its
+// messages once it has a leader again.
+func (ch *Channel) Close(answer Encode) {
+	ch.conn.flush()
+	done := ch.begin()
+	ch.state.Store(channelClosed)
+	ch.conn.awaitWritten(ch.withoutAcks)
+	waiting, released := ch.conn.service.releaseContext()
+	context.AfterFunc(waiting, func() {
+		released()
+		// The lock holds the answer back until the channel is no longer busy, so the client can reuse its place.
+		o := &ch.conn.outbox
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.put(answer)
+		done()
+	})
+	ch.release(released)
+	ch.dropContent()
+}
+
+// Forget frees a channel that is no longer open, when the client can't refer to it any more.
+// Connection.End frees the remaining channels.
+func (ch *Channel) Forget() {
+	ch.state.Store(channelClosed)
+	ch.dropContent()
+	ch.conn.outbox.mu.Lock()
+	defer ch.conn.outbox.mu.Unlock()
+	delete(ch.conn.channels, ch)
+}
+
+// TakesLatePublishes reports whether the channel still accepts publishes after Connection.Release.
+//
+// Publishes arrive late in two cases: the broker closes a connection whose client is not at fault, or
+// the client closed its socket while the broker had paused reading. In both cases, the client published
+// while it saw an open connection. A channel accepts them only if it uses neither confirms nor
+// transactions: if its publishes were dropped, the client could not find out.
+func (ch *Channel) TakesLatePublishes() bool { return ch.late }

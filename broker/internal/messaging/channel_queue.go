@@ -1,0 +1,175 @@
+package messaging
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// maxChannelQueues bounds how many queues a channel remembers. Without a bound, a channel that calls
+// Get on a new queue each time would use more and more memory.
+const maxChannelQueues = 1024
+
+// channelQueue is a channel's state for one consumer, or for Get from one queue. It holds the
+// messages that the client has settled since the last submission to the queue's group. Owned by the
+// connection's reader.
+type channelQueue struct {
+	buffer  *groupBuffer // the connection's buffer for the queue's group
+	queue   *topology.Queue
+	channel *Channel
+	get     bool // the messages came from Get, to which prefetch does not apply
+	// These fields serve the consumer timeout, and never change.
+	subscription subscription
+	ownTimeout   any // the consumer's argument x-consumer-timeout
+	// deduplicates says whether the queue deduplicates under these policies. Its arguments never change.
+	deduplicates bool
+	policies     *topology.Applied
+
+	pace ackPace // guarded by the mutex of channel.unacked
+
+	// Messages that are settled but not yet submitted, by outcome.
+	acked, requeued, nacked []entry.Range
+	rejected                bool // channel.rejections may hold messages of this queue
+	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
+	// deleted like acked messages, but are not counted as acks.
+	refused []entry.Range
+	listed  bool // whether this channelQueue is in buffer.settled
+}
+
+// channelQueueKey identifies a channelQueue for Get within its channel.
+type channelQueueKey struct {
+	queue entry.QueueID
+	group entry.GroupID // changes when the queue is relocated
+}
+
+// getterQueue returns the channel's state for Get from a queue.
+func (ch *Channel) getterQueue(q *topology.Queue, b *groupBuffer) *channelQueue {
+	key := channelQueueKey{q.ID, b.id}
+	if s := ch.channelQueues[key]; s != nil {
+		return s
+	}
+	if len(ch.channelQueues) >= maxChannelQueues {
+		// Clearing the map is safe: unacked deliveries keep pointers to the channelQueues in use.
+		// The channel may never need the unused ones again.
+		clear(ch.channelQueues)
+	}
+	s := ch.newChannelQueue(q, b, 0, nil)
+	if ch.channelQueues == nil {
+		ch.channelQueues = make(map[channelQueueKey]*channelQueue)
+	}
+	ch.channelQueues[key] = s
+	return s
+}
+
+// newChannelQueue returns the state for a consumer with the given first id and arguments, or for
+// Get if the id is 0. When the channel first uses b's group, the channel's shared prefetch limit
+// is sent to that group.
+func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.ConsumerID, arguments amqp.Table) *channelQueue {
+	if !slices.Contains(ch.groups, b) {
+		ch.groups = append(ch.groups, b)
+		if n := ch.globalPrefetch.Load(); n > 0 {
+			b.group.Limit(ch.id, n)
+		}
+	}
+	ch.conn.warnOfTextTimeout(q.Name, arguments)
+	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
+	s.readDeduplication()
+	return s
+}
+
+// readDeduplication sets s.deduplicates. It reads the policies first, so that a concurrent change of
+// them causes another call.
+func (s *channelQueue) readDeduplication() {
+	s.policies = s.queue.Policies()
+	s.deduplicates = s.queue.Deduplication().Header != ""
+}
+
+// deadLetters reports whether the queue currently has a dead-letter exchange.
+func (s *channelQueue) deadLetters() bool {
+	_, _, _, has := queueargs.DeadLetterExchange(s.queue)
+	return has
+}
+
+// reasonOfNacks returns the reason that the log records for a nack. The reason matters only with
+// delayed retry.
+func (s *channelQueue) reasonOfNacks() queue.Reason {
+	if retry := queueargs.Retry(s.queue); retry.Enabled() && s.buffer.conn.service.metadata.FormatLevel() >= topology.FeatureLevel {
+		return queue.Nacked
+	}
+	return queue.Failed
+}
+
+// settle puts a message into the next submission to its group.
+func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
+	s.add(message, to)
+	if !s.listed {
+		s.listed = true
+		s.buffer.settled = append(s.buffer.settled, s)
+		s.buffer.markDirty()
+		if s.policies != s.queue.Policies() {
+			s.readDeduplication()
+		}
+		if s.deduplicates {
+			s.buffer.conn.freesKeys = true
+		}
+	}
+}
+
+// add appends a message to the list for its outcome.
+func (s *channelQueue) add(message entry.MessageID, to Outcome) {
+	if !s.get {
+		s.channel.freed++
+	}
+	switch {
+	case to == Requeued:
+		s.requeued = entry.AppendID(s.requeued, message)
+	case to == Nacked:
+		s.nacked = entry.AppendID(s.nacked, message)
+	case to == Rejected && s.deadLetters():
+		s.rejected = true
+		s.channel.rejections.add(s, message)
+	case to == Rejected:
+		s.refused = entry.AppendID(s.refused, message)
+	default:
+		s.acked = entry.AppendID(s.acked, message)
+	}
+}
+
+// empty reports whether there is nothing to submit.
+func (s *channelQueue) empty() bool {
+	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked) == 0 && !s.rejected
+}
+
+// appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
+// op: they go to the dead-letter worker.
+func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) ([]byte, []gateway.Settlement) {
+	id, q := s.channel.id, s.queue.ID
+	if len(s.acked) > 0 {
+		ops = queue.AppendSettle(ops, q, s.acked)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
+		s.buffer.conn.tally.of(s.channel).Ack += entry.Count(s.acked)
+	}
+	if len(s.refused) > 0 {
+		ops = queue.AppendSettle(ops, q, s.refused)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.refused, NotByAck: true, Rejected: true})
+	}
+	if len(s.requeued) > 0 {
+		ops = queue.AppendRequeue(ops, q, s.requeued)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
+	}
+	if len(s.nacked) > 0 {
+		ops = queue.AppendReturn(ops, q, s.reasonOfNacks(), s.nacked)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})
+	}
+	if s.rejected {
+		s.channel.rejections.handOver()
+	}
+	// The group owns the ranges now.
+	s.acked, s.refused, s.requeued, s.nacked, s.rejected = nil, nil, nil, nil, false
+	return ops, settlements
+}

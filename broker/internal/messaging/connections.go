@@ -1,0 +1,215 @@
+package messaging
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// connections holds a broker's open connections.
+type connections struct {
+	limit int // the maximum number of connections (see mu.places); 0 for no limit
+	mu    struct {
+		sync.Mutex
+		open    map[string]*Connection // by id
+		places  int                    // number of open connections whose clients have not left
+		blocked string                 // why publishers are blocked, "" if they are not
+		closing *amqp.Error            // set when the broker stops; refuses new connections
+		ended   ended
+		endedIn map[string]figures.Counters // the counters of ended, by vhost
+	}
+}
+
+// ended holds the summed counters of the connections that have ended: see tally.go.
+type ended struct {
+	figures.Counters
+	figures.Published
+	received, sent uint64 // bytes
+}
+
+func newConnections(limit int) *connections {
+	r := &connections{limit: limit}
+	r.mu.open = make(map[string]*Connection)
+	r.mu.endedIn = make(map[string]figures.Counters)
+	return r
+}
+
+// add adds a connection, or returns why it is refused: there are too many connections, or the
+// broker is stopping.
+func (r *connections) add(c *Connection) *amqp.Error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.mu.closing != nil:
+		return r.mu.closing
+	case r.limit > 0 && r.mu.places >= r.limit:
+		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit)
+	}
+	r.mu.open[c.id] = c
+	r.mu.places++
+	if r.mu.blocked != "" {
+		c.block(r.mu.blocked)
+	}
+	return nil
+}
+
+// freePlace makes room for another connection. Call it once for each connection that was added.
+func (r *connections) freePlace() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.places--
+}
+
+// keeps reports whether the connection with this id still owns its exclusive queues.
+func (r *connections) keeps(id string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.mu.open[id]
+	return c != nil && !c.dropsQueues.Load()
+}
+
+func (r *connections) remove(c *Connection) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, open := r.mu.open[c.id]; !open {
+		return
+	}
+	delete(r.mu.open, c.id)
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	r.mu.ended.Counters.Add(&c.counts)
+	addCounters(r.mu.endedIn, c)
+	r.mu.ended.Published.Add(&c.published)
+	received, sent := c.peer.Traffic()
+	r.mu.ended.received += received
+	r.mu.ended.sent += sent
+}
+
+// Connections returns the number of open connections, and their limit. The limit 0 means none.
+func (s *Service) Connections() (open, limit int) {
+	r := s.connections
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.mu.open), r.limit
+}
+
+// list returns the open connections in order of their names.
+func (r *connections) list() []*Connection {
+	list := r.unsorted()
+	slices.SortFunc(list, func(a, b *Connection) int { return strings.Compare(a.name, b.name) })
+	return list
+}
+
+func (r *connections) unsorted() []*Connection {
+	list, _ := r.counted()
+	return list
+}
+
+// counted returns the open connections, and the summed counters of the ended ones.
+func (r *connections) counted() ([]*Connection, ended) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.AppendSeq(make([]*Connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
+}
+
+// addCounters adds a connection's counters to those of its vhost. REQUIRES: the outbox's mutex is held.
+func addCounters(byVhost map[string]figures.Counters, c *Connection) {
+	if c.counts != (figures.Counters{}) {
+		sum := byVhost[c.vhost]
+		sum.Add(&c.counts)
+		byVhost[c.vhost] = sum
+	}
+}
+
+// VhostCounters returns the counters of this broker's clients by vhost. It omits unused vhosts, and
+// forgets the deleted ones. O(connections + vhosts).
+func (s *Service) VhostCounters() map[string]figures.Counters {
+	r := s.connections
+	r.mu.Lock()
+	open, byVhost := slices.Collect(maps.Values(r.mu.open)), maps.Clone(r.mu.endedIn)
+	r.mu.Unlock()
+	for _, c := range open {
+		c.outbox.mu.Lock()
+		addCounters(byVhost, c)
+		c.outbox.mu.Unlock()
+	}
+	for vhost := range byVhost {
+		exists := false
+		s.metadata.View(func(state *topology.State) { _, exists = state.Vhost(vhost) })
+		if !exists {
+			delete(byVhost, vhost)
+			r.mu.Lock()
+			delete(r.mu.endedIn, vhost)
+			r.mu.Unlock()
+		}
+	}
+	return byVhost
+}
+
+// RecheckStale makes every connection recheck the deliveries that it is holding back (see stale.go).
+// Call it when a group's leader has reported which of those messages still belong to the channels
+// that received them.
+func (s *Service) RecheckStale() {
+	for _, c := range s.connections.list() {
+		c.outbox.recheckStale()
+	}
+}
+
+// CloseAll closes every connection with the code 320 (CONNECTION_FORCED) and the given reason. The
+// service then refuses new connections.
+func (s *Service) CloseAll(reason string) {
+	e := amqp.ConnectionForced("%s", reason)
+	s.connections.mu.Lock()
+	s.connections.mu.closing = e
+	s.connections.mu.Unlock()
+	for _, c := range s.connections.list() {
+		c.forceClosed(e)
+	}
+}
+
+// Disconnect closes all connections with 320 CONNECTION_FORCED. Unlike CloseAll, it has no effect on
+// later connections.
+func (s *Service) Disconnect(reason string) {
+	for _, c := range s.connections.list() {
+		c.forceClosed(amqp.ConnectionForced("%s", reason))
+	}
+}
+
+// CloseConnection closes the connections that have the given name, with the code 320
+// (CONNECTION_FORCED) and the given reason. It reports whether it found any.
+func (s *Service) CloseConnection(name, reason string) bool {
+	found := false
+	for _, c := range s.connections.list() {
+		if c.name == name {
+			found = true
+			c.forceClosed(amqp.ConnectionForced("%s", reason))
+		}
+	}
+	return found
+}
+
+// CloseOrphans closes each connection whose user or vhost was deleted: it either no longer exists, or
+// is listed in the arguments. A listed user or vhost may have been created again since its deletion.
+// CloseOrphans doesn't wait for the connections to end. Connect checks the user and the vhost of a
+// connection that is not listed yet.
+func (s *Service) CloseOrphans(users, vhosts []string) {
+	for _, c := range s.connections.list() {
+		deleted := ""
+		s.metadata.View(func(state *topology.State) {
+			if _, exists := state.Vhost(c.vhost); !exists || slices.Contains(vhosts, c.vhost) {
+				deleted = "vhost '" + c.vhost + "' is deleted"
+			}
+			if state.Actor(c.user) == nil || slices.Contains(users, c.user) {
+				deleted = "user '" + c.user + "' is deleted"
+			}
+		})
+		if deleted != "" {
+			c.Fail(amqp.ConnectionForced("%s", deleted))
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package messaging
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// The client's connection measures the consumer timeout. A queue's leader could do it too. But then
+// each new leader would restart the time, and a late ack could settle a message that another consumer
+// has received since.
+//
+//  1. While a timeout applies to a connection, a timer looks at its unacked deliveries (overdue.Timer).
+//  2. If a delivery is overdue, the leader pauses the delivery's consumer (gateway.NewTimeOut).
+//  3. The writer writes the deliveries that were on their way. So the channel knows all of them.
+//  4. The channel requeues the consumer's deliveries, and forgets their tags (takeBack).
+//  5. The consumer is detached. Only now can another consumer become the single active consumer, and
+//     that consumer gets the requeued messages first.
+
+// drainTime is how long step 3 may take. After that, the client counts as not reading.
+const drainTime = 2 * time.Second
+
+// subscription identifies a consumer, or a channel's Get from one queue. It stays the same when the
+// queue is relocated.
+type subscription struct {
+	queue    entry.QueueID
+	consumer queue.ConsumerID // the consumer's first id; 0 for Get
+}
+
+// PoliciesChanged applies the queues' new consumer timeouts to the deliveries that clients already
+// hold. It does not block.
+func (s *Service) PoliciesChanged(queues []*topology.Queue) {
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return queueargs.ConsumerTimeout(q, nil, s.config.ConsumerTimeout) > 0 }) {
+		for _, c := range s.connections.unsorted() {
+			c.timeouts.CheckSoon()
+		}
+	}
+}
+
+// timeout returns the consumer timeout of deliveries from s, or 0 if there is none. The argument q is
+// the queue's current record.
+func (s *channelQueue) timeout(q *topology.Queue) time.Duration {
+	c := s.channel.conn
+	if c.link {
+		return 0 // A link holds messages for as long as its destination refuses them.
+	}
+	return queueargs.ConsumerTimeout(q, s.ownTimeout, c.service.config.ConsumerTimeout)
+}
+
+// timeout returns the timeout of a consumer or Get, or 0 if there is none.
+func (s *consumer) timeout() time.Duration {
+	if s.noAck {
+		return 0
+	}
+	return s.channelQueue.timeout(s.queue)
+}
+
+// timedConnection implements overdue.Connection. Its methods are safe from any goroutine.
+type timedConnection struct{ *Connection }
+
+func (timedConnection) Now() time.Time { return time.Now() }
+
+func (timedConnection) AfterFunc(d time.Duration, f func()) func() bool {
+	return time.AfterFunc(d, f).Stop
+}
+
+func (c timedConnection) Running() bool { return c.state.Load() == Running }
+
+func (c timedConnection) Timeout(from *channelQueue) time.Duration {
+	return from.timeout(c.currentRecord(from.queue))
+}
+
+func (c timedConnection) Enforces() bool {
+	return c.service.metadata.FormatLevel() >= topology.FeatureLevel
+}
+
+// OnOverdue makes the reader call endOverdue.
+func (c timedConnection) OnOverdue() { c.followSoon() }
+
+func (c timedConnection) Ages() map[*channelQueue]time.Duration {
+	ages := make(map[*channelQueue]time.Duration)
+	c.outbox.mu.Lock()
+	for ch := range c.channels {
+		for _, s := range ch.tags {
+			if !s.noAck {
+				ages[s.channelQueue] = 0
+			}
+		}
+	}
+	c.outbox.mu.Unlock()
+	for _, ch := range c.channelList() {
+		ch.unacked.age(c.started, ages)
+	}
+	return ages
+}
+
+// endOverdue ends the subscriptions that the timer has found. Only the reader calls it.
+func (c *Connection) endOverdue() {
+	for from, timeout := range c.timeouts.Take() {
+		ch, ages := from.channel, make(map[*channelQueue]time.Duration)
+		ch.Await()
+		if ch.unacked.age(c.started, ages); ch.IsOpen() && ages[from] >= timeout { // The delivery may be settled by now.
+			c.flush()
+			done := ch.begin()
+			go func() {
+				defer done()
+				ch.timeOut(from, timeout)
+			}()
+		}
+	}
+}
+
+// timeOut takes steps 2 to 5. It closes the channel unless tellCancelled can tell the client what has
+// happened. REQUIRES: the caller owns the channel.
+func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
+	c, of, s := ch.conn, from.subscription, ch.consumerOf(from.subscription)
+	paused := make(chan struct{})
+	if s == nil {
+		from.buffer.group.Call(gateway.NewTimeOut(of.queue, 0), func(*gateway.Message) { close(paused) })
+		<-paused
+	} else {
+		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(of.queue, s.id), func(*gateway.Message) { close(paused) })
+		<-paused
+		c.outbox.mu.Lock()
+		ch.sharedPrefetch.sendAllTo(s, &c.outbox)
+		c.outbox.mu.Unlock()
+	}
+	reads := c.outbox.awaitDrained()
+	ch.takeBack(of)
+	if !reads || of.consumer == 0 || !c.hearsCancels {
+		// Some clients recognize this error by RabbitMQ's whole text.
+		ch.Fail(amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
+			"This timeout value can be configured, see consumers doc guide to learn more", ch.number, timeout.Milliseconds()))
+		return
+	}
+	if s == nil {
+		return // The consumer was cancelled earlier.
+	}
+	c.log.Info("consumer timed out", "channel", ch.number, "consumer", s.tag, "queue", s.queue.Name, "timeout", timeout)
+	detached := make(chan struct{})
+	s.channelQueue.buffer.group.Detach(s.id, func() { close(detached) })
+	<-detached
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	c.removeConsumer(s.id)
+	ch.sharedPrefetch.sendAllTo(s, &c.outbox) // A new leader may have delivered more. Those deliveries time out later.
+	if ch.tags[s.tag] == s {
+		delete(ch.tags, s.tag)
+		ch.tellCancelled(s.tag)
+	}
+}
+
+// consumerOf returns a subscription's current consumer, or nil if it has none.
+func (ch *Channel) consumerOf(of subscription) *consumer {
+	ch.conn.outbox.mu.Lock()
+	defer ch.conn.outbox.mu.Unlock()
+	for _, s := range ch.tags {
+		if !s.noAck && s.channelQueue.subscription == of {
+			return s
+		}
+	}
+	return nil
+}
+
+// takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
+func (ch *Channel) takeBack(of subscription) {
+	for from, ranges := range ch.unacked.expire(of) { // After a relocation, the messages are in two groups.
+		from.buffer.group.Submit(&gateway.Submission{
+			Ops: queue.AppendReturn(raftgroup.TakeOps(), of.queue, queue.TimedOut, ranges), NoTimeout: true,
+			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
+		})
+		if !from.get {
+			ch.freed += int(entry.Count(ranges))
+		}
+	}
+	ch.freePrefetch()
+}
+
+// awaitDrained waits until the writer has written everything that is in the outbox now. It returns
+// false if that takes longer than drainTime.
+func (o *outbox) awaitDrained() bool {
+	until := time.Now().Add(drainTime)
+	defer time.AfterFunc(drainTime, o.wake).Stop()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	last := o.mu.takes // the last batch to wait for
+	if len(o.mu.next.segments) > 0 {
+		last++
+	}
+	for o.mu.takes < last || o.mu.takes == last && o.mu.writing {
+		if o.mu.dead || !time.Now().Before(until) {
+			return false
+		}
+		o.room.Wait()
+	}
+	return true
+}

@@ -1,0 +1,61 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// delivery is a message on its way to a client. It holds only a reference to the body. The writer
+// reads the body when it encodes the delivery.
+type delivery struct {
+	to          *consumer
+	message     entry.MessageID
+	ref         entry.Ref
+	deliveries  uint32 // how often the message was requeued before
+	remaining   uint32 // messages left in the queue; only for Get
+	epoch       uint32 // when the delivery arrived, as an epoch of the detector of process pauses
+	acquired    uint16 // see queue.Delivery
+	redelivered bool
+	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
+	// Such a delivery has no message.
+	isEnd bool
+}
+
+// withCounts adds the headers that count a message's returns, as RabbitMQ's quorum queues do.
+func (d *delivery) withCounts(properties []byte) []byte {
+	add := func(name string, n int64) {
+		properties = amqp.RawProperties(properties).AppendWithInteger(make([]byte, 0, len(properties)+32), name, n)
+	}
+	if d.deliveries > 0 && (d.acquired > 0 || d.to.queue.Type == "quorum") {
+		add("x-delivery-count", int64(d.deliveries))
+	}
+	if d.acquired > 0 && !d.to.channel.conn.link { // A link would pass the header on.
+		add("x-acquired-count", int64(d.acquired))
+	}
+	return properties
+}
+
+// deliver puts a group's deliveries into the outbox. Called on the group's goroutine.
+func (b *groupBuffer) deliver(deliveries []queue.Delivery, epoch uint32) {
+	c := b.conn
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	var to *consumer
+	for i := range deliveries {
+		d := &deliveries[i]
+		if to == nil || to.id != d.Consumer {
+			if to = c.consumers[d.Consumer]; to == nil {
+				continue // The consumer's channel was closed, and closing it requeues the message.
+			}
+		}
+		next := delivery{
+			to: to, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered, epoch: epoch,
+		}
+		if to.noAck || to.channel.globalPrefetch.Load() == 0 {
+			c.outbox.putDelivery(next)
+		} else {
+			to.channel.sharedPrefetch.offer(next, &c.outbox)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+// Package messaging serves a broker's clients, whatever protocol they speak. It owns publishing and
+// confirms, consuming, settling, transactions, declaring, permissions, memory, alarms, limits, and the
+// list of connections with their figures. It knows no frames, and it does not know which broker leads a
+// queue's group. Tables, message properties and errors have the form of package amqp.
+//
+// Package broker creates one Service and supplies its dependencies (backend.go). A protocol owns the
+// sockets, parses the input, and encodes the output.
+//
+// # How a protocol uses the package
+//
+// The protocol implements Peer for each connection, and Sink for each channel (protocol.go). After the
+// login it calls Service.Connect and Connection.Start. Its reader then runs this loop, and holds the
+// connection's Turn except while it waits for input:
+//
+//	for {
+//		if no input is buffered { c.Flush() }
+//		read the next request; if Peer.Interrupt ends the read, call c.Attend()
+//		if c.State() != Running { c.Release(); leave the loop, perhaps after late publishes }
+//		if c.MustPause() { c.Pause(…) }
+//		ch.Await(), then call the request's method on the Channel ch
+//	}
+//	c.End(…)
+//
+// The files of the requests:
+//
+//	queues, exchanges, bindings   queues.go, exchanges.go
+//	publishes and confirms        publish.go, confirms.go; producer.go for idempotent producers
+//	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
+//	acks, nacks, rejections       settle.go
+//	transactions                  tx.go
+//
+// # Output
+//
+// All output of a connection passes through one queue, the outbox, because clients rely on its order. A
+// consumer's start precedes its first delivery, its end follows the last one, and a returned message
+// precedes its confirm. The outbox holds references to messages, and bytes that the protocol has encoded.
+// It never looks into those bytes.
+//
+// # Goroutines of a connection
+//
+//	reader      The protocol's goroutine. It owns the Connection, its channels and its
+//	            groupBuffers, and handles all requests that need not wait.
+//	writer      writer.run. It owns the struct writer, and the fields of consumer that are
+//	            marked as owned by the writer.
+//	a request   Channel.run starts a goroutine for a request that waits for the topology or a
+//	            group. That goroutine owns the channel until the request is done.
+//	groups      Each group's goroutine calls groupBuffer.deliver, submission.complete and other
+//	            callbacks. The callbacks change only state that a mutex guards, and never block.
+//
+// Mutexes guard the state that these goroutines share:
+//
+//	outbox.mu         the pending output, the conditions that block the reader, and the
+//	                  connection's consumers, channels and counters
+//	unacked.mu        a channel's unacked deliveries: the writer adds and the reader removes them
+//	sharedWindow.mu   the connections that wait for room in one group's window
+//	connections.mu    the broker's open connections
+//
+// The lock order is: connections, outbox, then one of the others.
+//
+// # A publish, until its confirm
+//
+//  1. BeginPublish looks up the queues in the connection's routeCache (route.go).
+//  2. SetProperties checks the properties, and AddBody takes the body. enqueue appends the
+//     message as an op to the groupBuffer of each target group (group_buffer.go). If the body
+//     comes in one piece, this is the only time that it is copied.
+//  3. At the next Flush, or when 256 KiB of ops have accumulated, the ops of each group become one
+//     submission (groupBuffer.submit, submission.go).
+//  4. When the ops are applied and enough disks have them (the ack quorum), the group calls
+//     submission.complete, which records the outcome of the publishes in the channel's confirms.
+//     If the ack quorum is below the majority, the group makes the call as soon as that quorum is
+//     reached, before the commit.
+//  5. The writer takes the confirms from the outbox, and one ack covers as many as it can (package
+//     confirmed).
+//
+// # A delivery
+//
+//  1. The group calls groupBuffer.deliver (delivery.go), which puts references to the
+//     messages into the outbox.
+//  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
+//     channel's unacked deliveries and lets the Sink append it to the buffer. If the process has been
+//     paused, writer.encode first checks that the channel still owns the message (stale.go).
+//  3. writer.flush passes the buffer to Peer.Write.
+//  4. writer.credit returns credit to the group, which then delivers more. For a no-ack consumer,
+//     returning the credit also settles the messages.
+//
+// # An ack, nack or reject
+//
+//  1. Settle removes the deliveries from Channel.unacked.
+//  2. channelQueue.settle (channel_queue.go) collects them by queue and Outcome.
+//  3. The next Flush submits them: channelQueue.appendOps makes one op for the acked and one for the
+//     requeued messages. Rejected messages go to the dead-letter worker if the queue has a
+//     dead-letter exchange. Otherwise they are deleted like acked messages.
+//
+// # Back-pressure
+//
+// If a client sends more than the broker can handle, the reader waits, and TCP flow control stops the
+// client. The reader waits in these places:
+//
+//	groupBuffer.submit       while the connection has 8 MiB or 256 submissions in flight, or all
+//	                         connections together have 16 MiB or 1024 submissions in flight to one
+//	                         group (each connection may always have one submission in flight)
+//	groupBuffer.deadLetter   while too many of the client's rejected messages await dead-lettering
+//	Connection.Pause         while the client has more than 4 MiB of unread confirms, returns and
+//	                         replies, or while an alarm blocks publishers
+//	Connection.awaitContents until there is room for a large message that has begun to arrive
+//	                         (held.go)
+//
+// The group stops delivering to a consumer once consumer.maxUnwritten deliveries are waiting to be
+// written to the socket. The writer waits for memory before it reads a large body (writer_large.go).
+// A connection that is being closed never waits.
+//
+// The socket is not read while the reader waits, so a timer checks whether the client has closed the
+// socket (stalls.go). Once a client has disconnected, its resources are released and it no longer counts
+// toward any limit (Connection.leave).
+//
+// Only a limited number of connections run at a time. To run, a reader or writer needs a slot, which
+// is a turn to use a CPU (package slots). The reader and the writer release their slots whenever they
+// wait.
+package messaging

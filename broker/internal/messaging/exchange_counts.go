@@ -1,0 +1,89 @@
+package messaging
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"unique"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// exchangeCounts counts the messages that this broker's clients have published to an exchange, and
+// the messages that the exchange has routed to queues.
+type exchangeCounts struct {
+	in, out  atomic.Uint64
+	unrouted atomic.Uint64 // unroutable publishes since the last look: see package incidents
+}
+
+type exchangeKey struct{ vhost, name string }
+
+// fewExchanges is a margin: after a cleanup, the map of counts may grow to twice its size plus this
+// many entries before it triggers the next cleanup.
+const fewExchanges = 1000
+
+// countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
+// to the counts. Routes are rebuilt after each change of the topology, so the lookup must be cheap.
+// A lookup takes no lock, and it doesn't allocate, because the keys are unique.Handle values.
+type countedExchanges struct {
+	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
+	size   atomic.Int64 // number of entries in the map
+	room   atomic.Int64 // above this size, the counts of deleted exchanges are dropped
+}
+
+// of is a lookup that returns an exchange's counts. When the exchange is deleted, both the counts
+// and the routes that point to them are dropped.
+func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
+	key := unique.Make(exchangeKey{vhost, name})
+	counts, known := x.counts.Load(key)
+	if !known {
+		if counts, known = x.counts.LoadOrStore(key, new(exchangeCounts)); !known {
+			x.bound(m, x.size.Add(1))
+		}
+	}
+	return counts.(*exchangeCounts)
+}
+
+// bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
+// CountExchanges drops such counts too, but it is never called if nobody monitors the broker.
+func (x *countedExchanges) bound(m Metadata, size int64) {
+	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
+		x.forgetDeleted(m)
+		x.room.Store(2*x.size.Load() + fewExchanges)
+	}
+}
+
+// forgetDeleted drops the counts of deleted exchanges. It takes the topology's lock separately for
+// each exchange. A topology change, and the publishers that wait for that change, therefore need
+// not wait for the whole scan.
+func (x *countedExchanges) forgetDeleted(m Metadata) {
+	x.counts.Range(func(key, _ any) bool {
+		exchange := key.(unique.Handle[exchangeKey]).Value()
+		m.View(func(s *topology.State) { // Without the lock, the exchange could be redeclared between the check and the delete.
+			if s.Exchange(exchange.vhost, exchange.name) == nil {
+				if _, was := x.counts.LoadAndDelete(key); was {
+					x.size.Add(-1)
+				}
+			}
+		})
+		return true
+	})
+}
+
+// CountExchanges fills in the exchanges' publish counts for this broker's clients. It is
+// O(exchanges) and blocks no publisher.
+func (s *Service) CountExchanges(exchanges []apitypes.Exchange) {
+	s.exchanges.forgetDeleted(s.metadata)
+	published := make(map[exchangeKey]*exchangeCounts)
+	s.exchanges.counts.Range(func(key, counts any) bool {
+		published[key.(unique.Handle[exchangeKey]).Value()] = counts.(*exchangeCounts)
+		return true
+	})
+	for i := range exchanges {
+		x := &exchanges[i]
+		if counts := published[exchangeKey{x.Vhost, x.Name}]; counts != nil {
+			x.MessageStats.PublishIn, x.MessageStats.PublishOut = counts.in.Load(), counts.out.Load()
+		}
+	}
+}

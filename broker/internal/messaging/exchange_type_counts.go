@@ -1,0 +1,42 @@
+package messaging
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// countedTypes lists the exchange types whose publishes are counted by type. It omits AMQP's own
+// types, so that their publishers share no further counter.
+var countedTypes = [...]string{
+	topology.ConsistentHashKind, topology.ModulusHashKind, topology.RandomKind, topology.LocalRandomKind,
+	topology.RecentHistoryKind, topology.DelayedKind, topology.DeduplicationKind,
+}
+
+// countedType is an index in countedTypes plus 1, or 0 for a type that is not counted.
+type countedType uint8
+
+func countedTypeOf(x *topology.Exchange) countedType {
+	return countedType(slices.Index(countedTypes[:], x.Kind) + 1)
+}
+
+// exchangeTypeCounts holds the counts of each type in countedTypes. Sums of exchangeCounts can't
+// replace them, because such a sum falls when an exchange is deleted.
+type exchangeTypeCounts [len(countedTypes)]struct{ published, unroutable atomic.Uint64 }
+
+// add adds to the counts of a type. REQUIRES: t is not 0.
+func (c *exchangeTypeCounts) add(t countedType, traffic figures.ExchangeTraffic) {
+	c[t-1].published.Add(traffic.Published)
+	c[t-1].unroutable.Add(traffic.Unroutable)
+}
+
+// read returns the counts by the types' names.
+func (c *exchangeTypeCounts) read() map[string]figures.ExchangeTraffic {
+	byName := make(map[string]figures.ExchangeTraffic, len(c))
+	for i, name := range countedTypes {
+		byName[name] = figures.ExchangeTraffic{Unroutable: c[i].unroutable.Load(), Published: c[i].published.Load()}
+	}
+	return byName
+}

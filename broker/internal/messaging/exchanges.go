@@ -1,0 +1,260 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// ExchangeSpec describes an exchange.
+type ExchangeSpec struct {
+	Name, Type                    string
+	Durable, AutoDelete, Internal bool
+	Arguments                     amqp.Table
+}
+
+// FindExchange returns nil if the exchange exists. No permission is needed.
+func (ch *Channel) FindExchange(name string) error {
+	c := ch.conn
+	name = topology.StripName(name)
+	return c.firstRefusal(always(topology.CheckNotDefaultExchange(name)), func(s *topology.State) *amqp.Error {
+		if s.Exchange(c.vhost, name) == nil {
+			return topology.NoSuchExchange(c.vhost, name)
+		}
+		return nil
+	})
+}
+
+// DeclareExchange creates an exchange, or checks that the existing one is equivalent.
+func (ch *Channel) DeclareExchange(ctx context.Context, m ExchangeSpec, answer func()) error {
+	c := ch.conn
+	m.Name = topology.StripName(m.Name)
+	var x *topology.Exchange
+	find := func(s *topology.State) *amqp.Error {
+		x = s.Exchange(c.vhost, m.Name)
+		return nil
+	}
+	wanted := &topology.Exchange{
+		Vhost: c.vhost, Name: m.Name, Kind: m.Type, Durable: m.Durable,
+		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
+	}
+	// RabbitMQ checks the type first. After this error, a federation link declares a fanout exchange instead.
+	if !topology.IsKnownKind(m.Type) || topology.CheckExchangeLevel(c.service.metadata.FormatLevel(), wanted) != nil {
+		return topology.UnknownExchangeKind(m.Type)
+	}
+	err := c.firstRefusal(always(topology.CheckNotDefaultExchange(m.Name)),
+		c.may(topology.Configure, topology.ExchangeKind, m.Name), find)
+	if err != nil {
+		return err
+	}
+	if x != nil {
+		if refusal := topology.CheckExchangeEquivalent(x, wanted); refusal != nil {
+			return refusal
+		}
+		if refusal := c.checkIgnored("exchange", x.Name, x.Arguments, wanted.Arguments); refusal != nil {
+			return refusal
+		}
+		if x.HistoryQueue() == nil {
+			answer()
+		} else { // An earlier declaration may have ended between the exchange and its history queue.
+			ch.run(ctx, func(ctx context.Context) error { return c.declareHistory(ctx, x.Name, answer) })
+		}
+		return nil
+	}
+	if err := ch.checkNewExchange(wanted); err != nil {
+		return err
+	}
+	ops, err := topology.AppendDeclareExchange(raftgroup.TakeOps(), wanted)
+	if err != nil {
+		return amqp.PreconditionFailed("%v", err)
+	}
+	return ch.change(ctx, c.service.metadata.Add, ops, func(ctx context.Context, r topology.OpResult) error {
+		if r.Code == topology.Exists {
+			if refusal := topology.CheckExchangeEquivalent(r.Exchange, wanted); refusal != nil {
+				return refusal
+			}
+		}
+		return c.declareHistory(ctx, wanted.Name, answer)
+	})
+}
+
+// declareHistory declares an exchange's history queue, if the exchange's type has one. It calls the
+// callback unless there is an error.
+func (c *Connection) declareHistory(ctx context.Context, exchange string, done func()) error {
+	var wanted *topology.Queue
+	c.service.metadata.View(func(s *topology.State) { wanted = s.Exchange(c.vhost, exchange).HistoryQueue() })
+	if wanted != nil {
+		if _, _, err := c.service.metadata.DeclareQueue(ctx, *wanted); err != nil {
+			return err
+		}
+	}
+	done()
+	return nil
+}
+
+// checkNewExchange makes the checks that apply only if the exchange doesn't exist yet.
+func (ch *Channel) checkNewExchange(wanted *topology.Exchange) error {
+	c := ch.conn
+	checks := []func(*topology.State) *amqp.Error{
+		always(topology.CheckNewExchangeName(wanted.Name)), always(topology.CheckNewExchange(wanted)),
+	}
+	if alternate, ok := wanted.Arguments["alternate-exchange"].(string); ok {
+		checks = append(checks, c.may(topology.Read, topology.ExchangeKind, wanted.Name),
+			c.may(topology.Write, topology.ExchangeKind, alternate))
+	}
+	if q := wanted.HistoryQueue(); q != nil {
+		checks = append(checks, func(s *topology.State) *amqp.Error { return s.CheckQueueLimit(q.Vhost, q.Name).Refusal(q.Vhost) })
+	}
+	return c.firstRefusal(checks...)
+}
+
+// DeleteExchange deletes an exchange, if it exists.
+func (ch *Channel) DeleteExchange(ctx context.Context, name string, ifUnused bool, answer func()) error {
+	c := ch.conn
+	name = topology.StripName(name)
+	err := c.firstRefusal(always(topology.CheckExchangeDeletion(c.vhost, name)),
+		c.may(topology.Configure, topology.ExchangeKind, name))
+	if err != nil {
+		return err
+	}
+	ops := topology.AppendDeleteExchange(raftgroup.TakeOps(), c.vhost, name, ifUnused)
+	return ch.change(ctx, c.service.metadata.Change, ops, func(context.Context, topology.OpResult) error {
+		answer()
+		return nil
+	})
+}
+
+// Bind adds a binding in the connection's vhost. An empty queue name stands for the channel's last
+// declared queue.
+func (ch *Channel) Bind(ctx context.Context, b topology.Binding, answer func()) error {
+	return ch.bind(ctx, true, topology.AppendBind, b, answer)
+}
+
+// Unbind undoes Bind.
+func (ch *Channel) Unbind(ctx context.Context, b topology.Binding, answer func()) error {
+	return ch.bind(ctx, false, topology.AppendUnbind, b, answer)
+}
+
+// resolve completes a binding that a client has sent.
+func (ch *Channel) resolve(b *topology.Binding) error {
+	b.Vhost, b.Source = ch.conn.vhost, topology.StripName(b.Source)
+	if b.ToExchange {
+		b.Destination = topology.StripName(b.Destination)
+		return nil
+	}
+	name, err := ch.queueNamed(b.Destination)
+	if b.Destination == "" && b.RoutingKey == "" {
+		b.RoutingKey = name // If both are empty, the routing key is the queue's name, as in RabbitMQ.
+	}
+	b.Destination = name
+	return err
+}
+
+// bindingOp is the type of topology.AppendBind and topology.AppendUnbind.
+type bindingOp func([]byte, *topology.Binding) ([]byte, error)
+
+// bind adds or removes a binding. It makes the same checks in the same order as RabbitMQ
+// (rabbit_channel, binding_action).
+func (ch *Channel) bind(ctx context.Context, add bool, appendOp bindingOp, b topology.Binding, answer func()) error {
+	if err := ch.resolve(&b); err != nil {
+		return err
+	}
+	c := ch.conn
+	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
+	propose := c.service.metadata.Change // for an unbind, or a binding that already exists
+	replays := false
+	if b.ToExchange {
+		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
+	}
+	err := c.firstRefusal(
+		c.may(topology.Write, kind, b.Destination),
+		always(destination),
+		always(topology.CheckNotDefaultExchange(b.Source)),
+		c.may(topology.Read, topology.ExchangeKind, b.Source),
+		func(s *topology.State) *amqp.Error {
+			return s.CheckTopics(c.user, topology.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
+		},
+		func(s *topology.State) *amqp.Error {
+			if x := s.Exchange(b.Vhost, b.Source); x != nil && add {
+				if malformed := topology.CheckBinding(x, &b); malformed != nil {
+					return malformed
+				}
+			}
+			if add && !s.HasBinding(&b) {
+				propose, replays = c.service.metadata.Add, s.Exchange(b.Vhost, b.Source).HistoryQueue() != nil
+				if tooLarge := topology.CheckNewBinding(&b); tooLarge != nil {
+					return tooLarge
+				}
+			}
+			if b.ToExchange {
+				// A federation link binds anew at each reconnect, and would pass the history each time.
+				if to := s.Exchange(b.Vhost, b.Destination); to != nil && to.Kind == topology.UpstreamExchangeKind {
+					replays = false
+				}
+				return nil
+			}
+			if isReplyQueue(b.Destination) {
+				return topology.NoSuchQueue(b.Vhost, b.Destination)
+			}
+			if q := s.Queue(b.Vhost, b.Destination); q != nil {
+				return topology.CheckQueueOwner(q, c.id)
+			}
+			return nil
+		})
+	if err != nil {
+		return err
+	}
+	if replays {
+		propose = c.addUnlessAlarm
+	}
+	ops, err := appendOp(raftgroup.TakeOps(), &b)
+	if err != nil {
+		return amqp.PreconditionFailed("%v", err)
+	}
+	return ch.change(ctx, propose, ops, func(ctx context.Context, r topology.OpResult) error {
+		if replays && r.Code == topology.OK {
+			copied, err := c.service.config.Replay(ctx, &b)
+			c.service.counts.replayed.Add(copied)
+			if err != nil {
+				return err
+			}
+		}
+		answer()
+		return nil
+	})
+}
+
+// addUnlessAlarm is the proposer of a binding that gets a history. A binding gets its history only
+// once, so it is better refused than made without the history.
+func (c *Connection) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	if alarm := c.service.config.AwaitAlarm(ctx); alarm != "" {
+		raftgroup.GiveOps(ops)
+		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm)
+	}
+	return c.service.metadata.Add(ctx, ops)
+}
+
+// proposer is the type of Metadata.Change and Metadata.Add.
+type proposer func(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+
+// change proposes one op to the topology. It calls the callback if the op is applied and not refused.
+func (ch *Channel) change(ctx context.Context, propose proposer, ops []byte, done func(context.Context, topology.OpResult) error) error {
+	c := ch.conn
+	ch.run(ctx, func(ctx context.Context) error {
+		results, err := propose(ctx, ops)
+		if err != nil {
+			return err
+		}
+		var r topology.OpResult
+		if len(results) > 0 {
+			r = results[0]
+		}
+		if refusal := r.Refusal(c.vhost); refusal != nil {
+			return refusal
+		}
+		return done(ctx, r)
+	})
+	return nil
+}

@@ -1,0 +1,41 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// This file serves the tests in package messaging_test, which drive the layer through AMQP 0-9-1.
+
+const (
+	HugeContent        = hugeContent
+	OwnSubmissionBytes = ownSubmissionBytes
+	QuietTime          = quietTime
+	TxEntryBytes       = txEntryBytes
+	WatchInterval      = watchInterval
+	WrittenTime        = writtenTime
+)
+
+var NewTestService = newTestService
+
+// LimitHeld sets the limits of the memory for unfinished messages and transactions, and for large contents.
+func (s *Service) LimitHeld(all, contents int64) {
+	s.held.limit, s.held.contents.maxBytes = all, contents
+}
+
+// Held returns the counted bytes of routes, of unfinished messages and transactions, and of large contents.
+func (s *Service) Held() (routes, all, contents int64) {
+	return s.routes.Load(), s.held.bytes.Load(), s.held.contents.bytes.Load()
+}
+
+// Crowd returns the counted channels and consumers.
+func (s *Service) Crowd() int64 { return s.crowd.Load() }
+
+// First returns the first connection.
+func (s *Service) First() *Connection { return s.connections.list()[0] }
+
+// NoticeHangup does what checkHangup does when the client has hung up.
+func (c *Connection) NoticeHangup() { c.outbox.clientHasLeft() }
+
+// UseGroup pretends that the connection's first channel has consumed from a group.
+func (c *Connection) UseGroup(id entry.GroupID) {
+	ch := c.channelList()[0]
+	ch.groups = append(ch.groups, c.groupBuffer(id))
+}

@@ -1,0 +1,69 @@
+package messaging
+
+import (
+	"context"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+)
+
+// Get takes one message from a queue. The answer is Sink.AppendDelivery or Sink.AppendEmpty. If the
+// request fails later, the protocol must close the channel, which requeues a message that is on its way.
+func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
+	q, err := ch.queueFor(name, topology.Read)
+	if err != nil {
+		return err
+	}
+	c := ch.conn
+	b := c.groupBuffer(q.Group)
+	if b == nil {
+		return notHere(q)
+	}
+	ch.withoutAcks = ch.withoutAcks || noAck
+	s := &consumer{channel: ch, queue: q, channelQueue: ch.getterQueue(q, b), noAck: noAck, get: true}
+	ch.run(ctx, func(ctx context.Context) error {
+		answered := make(chan gateway.GetReply, 1)
+		b.group.Get(q.ID, ch.id, noAck, func(r gateway.GetReply) { answered <- r })
+		select {
+		case r := <-answered:
+			if r.Err == nil {
+				s.answerGet(r)
+			}
+			return orNoSuchQueue(r.Err, q)
+		case <-ctx.Done(): // If a message arrives later, it is requeued when the channel closes.
+			return ctx.Err()
+		}
+	})
+	return nil
+}
+
+// answerGet puts the answer into the outbox: the message, or that the queue is empty.
+func (s *consumer) answerGet(r gateway.GetReply) {
+	o := &s.channel.conn.outbox
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var counted figures.Counters
+	switch {
+	case !r.Found:
+		counted.GetEmpty = 1
+	case s.noAck:
+		counted.GetNoAck = 1
+	default:
+		counted.Get = 1
+	}
+	s.channel.counts.Add(&counted)
+	s.channel.conn.counts.Add(&counted)
+	if !r.Found {
+		if s.channel.IsOpen() {
+			o.put(s.channel.sink.AppendEmpty)
+		}
+		return
+	}
+	s.written = r.Written
+	d := r.Delivery
+	o.putDelivery(delivery{
+		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
+		remaining: count32(r.Remaining), epoch: r.Epoch,
+	})
+}

@@ -1,0 +1,149 @@
+package messaging
+
+import (
+	"sync"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// flushBytes is the size at which a buffer's ops are submitted even if more input can be read
+// without waiting.
+const flushBytes = 256 << 10
+
+// publishOverhead estimates the bytes of a publish's op, besides its properties and its body.
+const publishOverhead = 48
+
+// groupBuffer collects the ops of one connection for one queue group until they are
+// submitted. The connection's reader owns the fields unless their comments say otherwise.
+type groupBuffer struct {
+	conn     *Connection
+	id       entry.GroupID
+	group    Group
+	receiver gateway.Receiver // takes deliveries; used by the group's goroutine
+	window   groupWindow      // guarded by the outbox's mutex
+
+	ops       []byte           // encoded, in order
+	published int              // the number of publishes in ops; acks are appended after them
+	confirms  []confirmRange   // confirm tags of the publishes in ops
+	quorum    replicate.Quorum // the ack quorum of those publishes
+	mix       raftgroup.Mix    // of those publishes
+	settled   []*channelQueue  // queues whose settlements are not in ops yet
+	dirty     bool             // whether this buffer is in conn.dirty
+}
+
+// groupBuffers holds a connection's buffers. It has a lock because several goroutines use it: the
+// reader, and the goroutines that handle requests that have to wait.
+type groupBuffers struct {
+	sync.Mutex
+	byID map[entry.GroupID]*groupBuffer
+}
+
+// groupBuffer returns the connection's buffer for a group, or nil if this broker can't
+// reach the group.
+func (c *Connection) groupBuffer(id entry.GroupID) *groupBuffer {
+	c.groupBuffers.Lock()
+	defer c.groupBuffers.Unlock()
+	if b := c.groupBuffers.byID[id]; b != nil {
+		return b
+	}
+	group := c.service.config.Group(id)
+	if group == nil {
+		return nil
+	}
+	b := &groupBuffer{conn: c, id: id, group: group, window: groupWindow{shared: c.service.windows.of(id)}}
+	b.receiver.Deliver, b.receiver.Cancelled = b.deliver, c.consumerCancelled
+	if c.groupBuffers.byID == nil {
+		c.groupBuffers.byID = make(map[entry.GroupID]*groupBuffer)
+	}
+	c.groupBuffers.byID[id] = b
+	return b
+}
+
+// markDirty schedules the buffer for the connection's next flush.
+func (b *groupBuffer) markDirty() {
+	if !b.dirty {
+		b.dirty = true
+		b.conn.dirty = append(b.conn.dirty, b)
+	}
+}
+
+// prepare must precede each publish. It submits the buffered publishes if the next one can't share their
+// submission: because it is confirmed at another ack quorum, or because raftgroup.Mix forbids it.
+func (b *groupBuffer) prepare(confirmed bool, quorum replicate.Quorum, delayed bool, size int) {
+	if mix := b.mix; !mix.Add(delayed, size) || confirmed && quorum != b.quorum && len(b.confirms) > 0 {
+		b.flush()
+	}
+	if b.mix.Add(delayed, size); confirmed {
+		b.quorum = quorum
+	}
+}
+
+// enqueue appends a whole publish to the ops.
+func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, r *route, t *target, properties, body []byte) {
+	if b.ops == nil {
+		b.ops = raftgroup.TakeOps()
+	}
+	b.ops = append(b.conn.appendProducer(b.ops, o, r, t), r.deduplicated...)
+	b.ops = o.AppendPublish(b.ops, t.queues, r.exchange, r.key, properties, len(body))
+	b.ops = append(b.ops, body...)
+	b.published++
+	b.markDirty()
+}
+
+// confirmTo records the channel and tag for confirming the last publish in b.ops. shared is set if
+// other groups must confirm the publish too.
+//
+// REQUIRES: prepare was called before the publish was appended.
+func (b *groupBuffer) confirmTo(to *Channel, tag uint64, shared *sharedConfirm) {
+	op := b.published - 1
+	if n := len(b.confirms); n > 0 && shared == nil {
+		if last := &b.confirms[n-1]; last.to == to && last.shared == nil && last.last+1 == tag && last.op+int(tag-last.first) == op {
+			last.last = tag
+			return
+		}
+	}
+	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, shared: shared})
+}
+
+// flush submits the connection's buffered ops to their groups.
+func (c *Connection) flush() {
+	for _, b := range c.dirty {
+		b.dirty = false
+		b.flush()
+	}
+	clear(c.dirty)
+	c.dirty, c.freesKeys = c.dirty[:0], false
+}
+
+// flush submits the buffer's ops. It waits while too many submissions or bytes are in flight.
+func (b *groupBuffer) flush() {
+	var settlements []gateway.Settlement
+	// Acks may be delayed, because no client waits for them. Requeues must not be delayed, because a
+	// requeued message must be redelivered promptly.
+	mayLinger := b.published == 0
+	for _, s := range b.settled {
+		s.listed = false
+		mayLinger = mayLinger && len(s.requeued)+len(s.nacked) == 0
+		if b.ops == nil {
+			b.ops = raftgroup.TakeOps()
+		}
+		b.ops, settlements = s.appendOps(b.ops, settlements)
+	}
+	clear(b.settled)
+	b.settled = b.settled[:0]
+	if len(b.ops) == 0 {
+		return
+	}
+	ops, confirms, quorum, delays := b.ops, b.confirms, b.quorum, b.mix.HasDelayed()
+	b.mix = raftgroup.Mix{}
+	b.ops, b.published, b.confirms, b.quorum = nil, 0, nil, replicate.QuorumMajority
+	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
+		Ops: ops, Quorum: quorum, Settlements: settlements,
+		NoTimeout: len(settlements) > 0 || len(confirms) == 0, WantsConfirm: len(confirms) > 0,
+		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms), Delays: delays,
+	}}, &b.conn.slot, &b.conn.tally)
+}

@@ -1,0 +1,224 @@
+package messaging
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	// defaultMaxHeld is the default for Config.MaxHeld.
+	defaultMaxHeld = 256 << 20
+	// largeContent is the size from which memory must be reserved before a content is read. A content
+	// is a message's header and body.
+	largeContent = 64 << 10
+	// Contents of at least hugeContent bytes keep their reservation until they are committed. The
+	// reason is that each connection may have one submission in flight even if the group's window is
+	// full. Without the reservation, many huge submissions could fill the memory before an alarm fires.
+	hugeContent = 4 << 20
+	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
+	// that size anyway.
+	smallContent = 1 << 10
+	// quietTime is how long a client may send nothing in the middle of a large message while other
+	// clients wait for the memory that the message holds.
+	quietTime = 10 * time.Second
+	// A client counts as sending only if, within quietTime, it sends at least leastProgress bytes and
+	// at least 1/progressParts of the announced size of its large messages. Heartbeats or a trickle of
+	// bytes are not enough to keep a reservation.
+	leastProgress = 4 << 10
+	progressParts = 128
+)
+
+// errUnread ends a connection whose client doesn't read, when the broker needs the memory that the
+// unread output occupies.
+var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
+
+// heldMemory counts client data that can't be submitted until the client sends more: partly
+// received contents and open transactions. No group's window counts this memory yet. An alarm can't
+// free the memory, because an alarm stops the clients from sending the rest.
+//
+// A large content is read only after its announced size is reserved. Reservations may use half of
+// Config.MaxHeld, and are guaranteed: if Config.MaxHeld is exceeded, closeHolders closes connections
+// that hold unreserved memory. A heldMemory is safe for concurrent use.
+type heldMemory struct {
+	limit    int64 // Config.MaxHeld
+	bytes    atomic.Int64
+	contents sharedWindow
+	bodies   bodyMemory // bodies being delivered; they have a separate budget of MaxHeld
+	closing  struct {
+		sync.Mutex
+		checked time.Time // when closeQuietHolders last ran
+	}
+}
+
+// addHuge counts the given number of bytes in h.contents, if that number is at least hugeContent.
+func (h *heldMemory) addHuge(size int) {
+	if size >= hugeContent {
+		h.contents.bytes.Add(int64(size))
+	}
+}
+
+// removeHuge undoes addHuge. REQUIRES: no outbox's mutex is held.
+func (h *heldMemory) removeHuge(size int) {
+	if size >= hugeContent {
+		h.contents.bytes.Add(int64(-size))
+		h.contents.wakeNext()
+	}
+}
+
+// holding is one connection's share of heldMemory.
+type holding struct {
+	bytes        atomic.Int64
+	partial      atomic.Int64  // the part of holding.bytes that is in partly received contents
+	lastProgress atomic.Int64  // the time from processStart to the last call of touch
+	contents     atomic.Int64  // announced sizes of the large contents being received
+	reserved     atomic.Int64  // the part of holding.contents that has a reservation
+	arrived      atomic.Uint64 // bytes of large contents received so far
+
+	receives progress // records when holding.arrived last grew; guarded by heldMemory.closing
+}
+
+// processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
+var processStart = time.Now()
+
+// touch restarts the measurement of how long the client has been quiet (see quietTime). It is called
+// when part of a content arrives, and after the reader has waited for something inside this broker.
+func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
+
+// progress records when a counter last grew significantly.
+type progress struct {
+	count uint64
+	since time.Time
+}
+
+// stalledFor returns the time since the counter (the argument count) last grew significantly; the
+// argument least is the smallest significant growth. If the flag counts is false, the measurement
+// restarts.
+func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
+	if !counts || count >= p.count+least || p.since.IsZero() {
+		p.count, p.since = count, now
+	}
+	return now.Sub(p.since)
+}
+
+// hold adds n bytes to the connection's held memory; n may be negative. Any goroutine may call it.
+func (c *Connection) hold(n int) {
+	c.holding.bytes.Add(int64(n))
+	if held := &c.service.held; held.bytes.Add(int64(n)) > held.limit && n > 0 {
+		c.service.closeHolders()
+	}
+}
+
+// holder is a connection that closeHolders may close.
+type holder struct {
+	conn  *Connection
+	bytes int64 // the connection's held memory, not counting reserved bytes
+	quiet bool  // nothing has arrived for quietTime in the middle of a message
+}
+
+// closeHolders closes connections until held memory is within its limit. It first closes the
+// connections that stopped in the middle of a message, then those that hold the most memory. Reserved
+// bytes don't count in this ranking. If they did, a well-behaved publisher of one large message
+// would be closed before many connections that each hold a little memory.
+func (s *Service) closeHolders() {
+	s.held.closing.Lock()
+	defer s.held.closing.Unlock()
+	var holders []holder
+	all, now := int64(0), time.Since(processStart)
+	for _, c := range s.connections.list() {
+		if c.state.Load() != Running {
+			continue
+		}
+		h := &c.holding
+		bytes := h.bytes.Load()
+		all += bytes
+		if bytes -= h.reserved.Load(); bytes > 0 {
+			quiet := h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime && !c.stalls.now()
+			holders = append(holders, holder{c, bytes, quiet})
+		}
+	}
+	if all <= s.held.limit {
+		return
+	}
+	slices.SortFunc(holders, func(a, b holder) int {
+		switch {
+		case a.quiet == b.quiet:
+			return cmp.Compare(b.bytes, a.bytes)
+		case a.quiet:
+			return -1
+		}
+		return 1
+	})
+	for _, h := range holders {
+		if all <= s.held.limit {
+			return
+		}
+		all -= h.bytes
+		if h.conn.outbox.unread() > maxControlBytes/2 {
+			h.conn.Abort(errUnread) // The client wouldn't read the reason either.
+			continue
+		}
+		h.conn.Fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.limit))
+	}
+}
+
+// awaitContents waits for room for a large content, and counts the content. A connection that is
+// already receiving a large content doesn't wait, because the parts of the two contents may be
+// interleaved. awaitContents reports whether the content got a reservation.
+func (c *Connection) awaitContents(size int) (reserved bool) {
+	contents := &c.service.held.contents
+	count := func() {
+		c.holding.contents.Add(int64(size))
+		contents.bytes.Add(int64(size))
+	}
+	if reserved = contents.hasRoom(); reserved || c.holding.contents.Load() > 0 {
+		count()
+	} else {
+		c.wait(&c.slot, func() { c.outbox.awaitRoom(&waiter{out: &c.outbox}, contents, 0, count) })
+		reserved = true
+	}
+	if reserved {
+		c.holding.reserved.Add(int64(size))
+	}
+	return reserved
+}
+
+// freeContents undoes awaitContents when a large content is complete or dropped. reserved must be
+// the result of awaitContents.
+func (c *Connection) freeContents(size int, reserved bool) {
+	contents := &c.service.held.contents
+	if reserved {
+		c.holding.reserved.Add(int64(-size))
+	}
+	c.holding.contents.Add(int64(-size))
+	contents.bytes.Add(int64(-size))
+	contents.wakeNext()
+}
+
+// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
+// quietTime, but only if memory is short. Stalled connections call this method periodically.
+func (s *Service) closeQuietHolders() {
+	if s.held.contents.hasRoom() {
+		return
+	}
+	s.held.closing.Lock()
+	defer s.held.closing.Unlock()
+	now := time.Now()
+	if now.Sub(s.held.closing.checked) < watchInterval/2 {
+		return // Another stalled connection has just checked.
+	}
+	s.held.closing.checked = now
+	for _, c := range s.connections.list() {
+		h := &c.holding
+		contents := h.contents.Load()
+		least := max(leastProgress, uint64(contents)/progressParts)
+		if h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !c.stalls.now()) >= quietTime {
+			c.Fail(amqp.ResourceError("client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
+		}
+	}
+}

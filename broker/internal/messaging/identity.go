@@ -1,0 +1,87 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// This file is the service's side of links that pass each message exactly once: see entry.Identity.
+
+// identities is the state of a consumer that asked for the identities of its messages. It is owned
+// by the connection's writer goroutine.
+type identities struct {
+	// If known is set, available and lostBrokers were computed for this version of the topology.
+	version     uint64
+	known       bool
+	available   bool
+	lostBrokers uint32
+	properties  []byte // the properties of the last delivery; the memory is reused
+}
+
+// identitiesFor returns nil unless the arguments of a consumer ask for identities.
+func identitiesFor(arguments amqp.Table) *identities {
+	if arguments[entry.IdentityKey] != true {
+		return nil
+	}
+	return new(identities)
+}
+
+// identifies reports whether this broker can promise that no two messages have the same identity.
+// An identity could repeat in two cases. A group that doesn't sync its log may lose committed entries,
+// and reuse their message ids within the same gateway session. And below the format level
+// topology.LinkLevel, a queue that is recreated after a crash starts again at message id 1.
+func (s *Service) identifies(state *topology.State) bool {
+	return s.config.SyncsAlways && state.FormatLevel() >= topology.LinkLevel
+}
+
+// follow brings the fields up to date with the topology. Once a queue has begun to leave a group,
+// that group's deliveries get no identity. The reason is that a late publish to the old group takes an
+// id that the new group also gives to another message. If the queue later returned to the old group
+// with that other message, the two messages could have the same identity.
+func (ids *identities) follow(to *consumer) {
+	service := to.channel.conn.service
+	version := service.metadata.Version()
+	if ids.known && version == ids.version {
+		return
+	}
+	ids.version, ids.known, ids.lostBrokers = version, true, 0
+	service.metadata.View(func(s *topology.State) {
+		q := s.QueueByID(to.queue.ID)
+		ids.available = service.identifies(s) && q != nil && q.Group == to.channelQueue.buffer.id && q.Next == 0
+		if members := s.Members(); members != nil {
+			for i := range members.Brokers {
+				if members.Brokers[i].Lost {
+					ids.lostBrokers++
+				}
+			}
+		}
+	})
+}
+
+// identifiedContent returns a delivery's content with the message's identity in the headers. If the
+// message has no identity, the header is absent, whatever the publisher sent. The content is valid
+// until the next call.
+func (w *writer) identifiedContent(d *delivery) (content entry.Content, err error) {
+	ids := d.to.identities
+	ids.follow(d.to)
+	id := entry.Identity{Queue: d.to.queue.ID, Group: d.to.channelQueue.buffer.id, LostBrokers: ids.lostBrokers, Message: d.message}
+	available := ids.available
+	if available && id.Group < entry.Volatile {
+		if id.Session, err = w.bodies.Session(id.Group, d.ref); err != nil {
+			return content, err
+		}
+		available = id.Session != 0
+	}
+	if content, err = w.bodies.Content(id.Group, d.ref); err != nil {
+		return content, err
+	}
+	if properties := amqp.RawProperties(content.Properties); available {
+		var value [entry.IdentitySize]byte
+		ids.properties = properties.AppendWithBytes(ids.properties[:0], entry.IdentityKey, id.Append(value[:0]))
+	} else {
+		ids.properties = properties.AppendWithout(ids.properties[:0], entry.IdentityKey)
+	}
+	content.Properties = ids.properties
+	return content, nil
+}

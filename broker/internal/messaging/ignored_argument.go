@@ -1,0 +1,61 @@
+package messaging
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// maxIgnoredArguments bounds the warnings about ignored arguments, and the memory for them.
+const maxIgnoredArguments = 1000
+
+// ignoredArgument is an argument that a client tried to add to an existing object, or to change.
+type ignoredArgument struct{ kind, vhost, name, argument string }
+
+// ignoredArguments holds the arguments that the service has warned about. It warns only once about
+// each, because many programs repeat their declarations for each message.
+type ignoredArguments struct {
+	sync.Mutex
+	logged map[ignoredArgument]bool
+}
+
+// add reports whether the argument needs a warning.
+func (s *ignoredArguments) add(a ignoredArgument) bool {
+	s.Lock()
+	defer s.Unlock()
+	if s.logged[a] || len(s.logged) >= maxIgnoredArguments {
+		return false
+	}
+	if s.logged == nil {
+		s.logged = make(map[ignoredArgument]bool)
+	}
+	s.logged[a] = true
+	return true
+}
+
+// checkIgnored logs the arguments that have no effect in the declaration of an existing queue or
+// exchange. The client believes that it has turned a feature on. A client that has asked for strict
+// declarations gets an error instead.
+func (c *Connection) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
+	for _, argument := range topology.IgnoredArguments(existing, wanted) {
+		if c.properties[entry.StrictDeclareProperty] == true {
+			return topology.CheckArgument(argument, fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, c.vhost), existing, wanted)
+		}
+		if c.service.ignored.add(ignoredArgument{kind, c.vhost, name, argument}) {
+			c.log.Warn("a declare can't add or change an argument: the existing "+kind+" keeps its arguments",
+				kind, name, "vhost", c.vhost, "argument", argument)
+		}
+	}
+	return nil
+}
+
+// warnOfTextTimeout logs that a queue's or a consumer's x-consumer-timeout has no effect, if it is text.
+func (c *Connection) warnOfTextTimeout(queue string, arguments amqp.Table) {
+	const name = "x-consumer-timeout"
+	if _, isText := arguments[name].(string); isText && c.service.ignored.add(ignoredArgument{"text", c.vhost, queue, name}) {
+		c.log.Warn("an argument has no effect, because it is text: send a number", "queue", queue, "vhost", c.vhost, "argument", name)
+	}
+}

@@ -1,0 +1,161 @@
+// Package incidents finds unroutable publishes, and messages that return to their queue again and again.
+// Connections note such incidents without reading the clock. A periodic look adds the time.
+package incidents
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+const (
+	// MaxCases limits the cases of each reason that a broker keeps.
+	MaxCases = 1000
+	// An incident is reported until it has not recurred for twice its last interval, within these bounds.
+	shortestQuiet, longestQuiet = time.Minute, 10 * time.Minute
+	// A queue has a redelivery loop if a message has returned ManyReturns times, and is still being
+	// delivered loopTime later. So a message that quickly reaches its delivery limit is no loop.
+	ManyReturns = 5
+	loopTime    = 8 * time.Second // two looks, even if their times vary
+	// witnessTime is how long the broker waits for a message to return, before it follows another one.
+	witnessTime = time.Minute
+)
+
+// recurrence records when the looks found an incident.
+type recurrence struct {
+	first, last time.Time
+	interval    time.Duration // between the last two times
+}
+
+func (r *recurrence) add(now time.Time) {
+	if r.first.IsZero() {
+		r.first, r.last = now, now
+	}
+	r.interval, r.last = now.Sub(r.last), now
+}
+
+// goesOn reports whether the incident is recent enough to be reported.
+func (r *recurrence) goesOn(now time.Time) bool {
+	return now.Sub(r.last) < max(shortestQuiet, 2*r.interval)
+}
+
+func (r *recurrence) isForgotten(now time.Time) bool { return now.Sub(r.last) >= longestQuiet }
+
+// unrouted is the record of an exchange's unroutable publishes.
+type unrouted struct {
+	recurrence
+	latest apitypes.Case
+}
+
+// loop is the record of a queue's deliveries that have returned many times. It follows one of these
+// messages, the witness.
+type loop struct {
+	recurrence
+	latest       apitypes.Case
+	witness      entry.MessageID
+	witnessSince time.Time // when a look first found the witness
+	// These fields say what was delivered since the last look: any such message, and the witness.
+	delivered, witnessed bool
+	proven               bool
+}
+
+// Log holds a broker's recent incidents. The zero value is ready for use.
+type Log struct {
+	mu struct {
+		sync.Mutex
+		unrouted map[*atomic.Uint64]*unrouted
+		loops    map[entry.QueueID]*loop
+	}
+}
+
+// AddUnroutable notes the first unroutable publish to an exchange since the last look. The counter
+// identifies the exchange. The caller counts such publishes in it, and each look resets it.
+func (in *Log) AddUnroutable(of *atomic.Uint64, latest apitypes.Case) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	u := in.mu.unrouted[of]
+	if u == nil {
+		if len(in.mu.unrouted) >= MaxCases {
+			of.Store(0) // The next publish tries again.
+			return
+		}
+		if in.mu.unrouted == nil {
+			in.mu.unrouted = make(map[*atomic.Uint64]*unrouted)
+		}
+		u = &unrouted{}
+		in.mu.unrouted[of] = u
+	}
+	latest.Messages = u.latest.Messages
+	u.latest = latest
+}
+
+// AddReturned notes the delivery of a message that has returned at least ManyReturns times. It calls
+// describe at most once between two looks.
+func (in *Log) AddReturned(q entry.QueueID, message entry.MessageID, describe func() apitypes.Case) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	l := in.mu.loops[q]
+	if l == nil {
+		if len(in.mu.loops) >= MaxCases {
+			return
+		}
+		if in.mu.loops == nil {
+			in.mu.loops = make(map[entry.QueueID]*loop)
+		}
+		l = &loop{witness: message}
+		in.mu.loops[q] = l
+	}
+	if !l.delivered {
+		l.latest, l.delivered = describe(), true
+		if message != l.witness && l.last.Sub(l.witnessSince) >= witnessTime {
+			l.witness, l.witnessSince = message, time.Time{}
+		}
+	}
+	l.witnessed = l.witnessed || message == l.witness
+}
+
+// Unroutable is a look. It returns the exchanges that have recently had unroutable publishes.
+func (in *Log) Unroutable(now time.Time) (cases []apitypes.Case) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for of, u := range in.mu.unrouted {
+		if n := of.Swap(0); n > 0 {
+			u.add(now)
+			u.latest.Messages += n
+		}
+		if u.isForgotten(now) {
+			delete(in.mu.unrouted, of)
+		} else if u.goesOn(now) {
+			u.latest.Age = now.Sub(u.first).Milliseconds()
+			cases = append(cases, u.latest)
+		}
+	}
+	return cases
+}
+
+// Loops is a look. It returns the queues that have a redelivery loop.
+func (in *Log) Loops(now time.Time) (cases []apitypes.Case) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for q, l := range in.mu.loops {
+		if l.delivered {
+			l.add(now)
+		}
+		if l.witnessed {
+			l.witnessSince = cmp.Or(l.witnessSince, now)
+			l.proven = l.proven || now.Sub(l.witnessSince) >= loopTime
+		}
+		l.delivered, l.witnessed, l.proven = false, false, l.proven && l.goesOn(now)
+		if l.isForgotten(now) {
+			delete(in.mu.loops, q)
+		} else if l.proven {
+			l.latest.Age = now.Sub(l.first).Milliseconds()
+			cases = append(cases, l.latest)
+		}
+	}
+	return cases
+}

@@ -1,0 +1,86 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// maxPermits bounds a connection's permission cache.
+const maxPermits = 1024
+
+// permit is a permission that the user was found to have for one resource.
+type permit struct {
+	action topology.Action
+	kind   topology.ResourceKind
+	name   string
+}
+
+// permitCache caches the permissions granted to a connection's user, because each check in the
+// topology runs a regular expression. The cache is dropped when users, permissions or vhosts
+// change. Owned by the connection's reader goroutine.
+type permitCache struct {
+	version uint64
+	granted map[permit]struct{}
+}
+
+// checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
+func (c *Connection) checkAccess(s *topology.State, action topology.Action, kind topology.ResourceKind, name string) *amqp.Error {
+	cache := &c.permits
+	if version := s.AccessVersion(); version != cache.version || len(cache.granted) >= maxPermits {
+		*cache = permitCache{version: version}
+	}
+	p := permit{action, kind, name}
+	if _, ok := cache.granted[p]; ok {
+		return nil
+	}
+	if refusal := s.CheckAccess(c.user, c.vhost, action, kind, name); refusal != nil {
+		return refusal
+	}
+	if cache.granted == nil {
+		cache.granted = make(map[permit]struct{})
+	}
+	cache.granted[p] = struct{}{}
+	return nil
+}
+
+// firstRefusal runs checks in order, under the topology's lock, and returns the first
+// error. A nil *amqp.Error becomes a nil error.
+func (c *Connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) error {
+	var refusal *amqp.Error
+	c.service.metadata.View(func(s *topology.State) {
+		for _, check := range checks {
+			if refusal = check(s); refusal != nil {
+				return
+			}
+		}
+	})
+	if refusal == nil {
+		return nil
+	}
+	return refusal
+}
+
+// may returns a function that checks whether the user has a permission.
+func (c *Connection) may(action topology.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
+	return func(s *topology.State) *amqp.Error { return c.checkAccess(s, action, kind, name) }
+}
+
+// always returns a check with a fixed result.
+func always(refusal *amqp.Error) func(*topology.State) *amqp.Error {
+	return func(*topology.State) *amqp.Error { return refusal }
+}
+
+// mayDeadLetter returns the check for a new queue with a dead-letter exchange. As in RabbitMQ, the
+// user needs read permission on the queue and write permission on the exchange.
+func (c *Connection) mayDeadLetter(q *topology.Queue) func(*topology.State) *amqp.Error {
+	return func(s *topology.State) *amqp.Error {
+		exchange, ok := q.Arguments["x-dead-letter-exchange"].(string)
+		if !ok {
+			return nil
+		}
+		if refusal := c.checkAccess(s, topology.Read, topology.QueueKind, q.Name); refusal != nil {
+			return refusal
+		}
+		return c.checkAccess(s, topology.Write, topology.ExchangeKind, exchange)
+	}
+}

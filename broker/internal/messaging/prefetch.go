@@ -1,0 +1,106 @@
+package messaging
+
+// SetPrefetch limits the unacked deliveries of each consumer that the channel creates later. The
+// number 0 means no limit.
+func (ch *Channel) SetPrefetch(n uint32) { ch.prefetch.Store(n) }
+
+// SetSharedPrefetch limits the unacked deliveries of all the channel's consumers together, from now
+// on. The number 0 means no limit.
+func (ch *Channel) SetSharedPrefetch(n uint32) {
+	ch.globalPrefetch.Store(n)
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	ch.sharedPrefetch.set(int(n), ch.unacked.len(), o)
+	o.mu.Unlock()
+	for _, b := range ch.groups {
+		b.group.Limit(ch.id, n)
+	}
+}
+
+// sharedPrefetch implements SetSharedPrefetch. It limits the total number of unacked
+// deliveries over all consumers of a channel.
+//
+// Each group enforces the limit separately. If a channel consumes from several groups, the total of
+// their deliveries may exceed the limit. The excess deliveries are parked in this struct until acks
+// make room. The outbox's mutex guards the struct, which is unused while there is no limit.
+type sharedPrefetch struct {
+	limit  int
+	sent   int // number of unsettled deliveries in the outbox or at the client
+	parked []delivery
+}
+
+// set changes the limit; 0 means no limit. unacked is the number of the channel's unacked
+// deliveries, and is used only if there was no limit before. REQUIRES: outbox's mu held.
+func (s *sharedPrefetch) set(limit, unacked int, o *outbox) {
+	if s.limit == 0 {
+		s.sent = unacked
+	}
+	s.limit = limit
+	s.sendParked(o)
+}
+
+// offer sends a delivery or parks it. REQUIRES: outbox's mu held.
+func (s *sharedPrefetch) offer(d delivery, o *outbox) {
+	if s.sent >= s.limit {
+		s.parked = append(s.parked, d)
+		return
+	}
+	s.sent++
+	o.putDelivery(d)
+}
+
+// settled makes room for n more deliveries. REQUIRES: outbox's mu held.
+func (s *sharedPrefetch) settled(n int, o *outbox) {
+	s.sent = max(s.sent-n, 0)
+	s.sendParked(o)
+}
+
+func (s *sharedPrefetch) sendParked(o *outbox) {
+	for len(s.parked) > 0 && (s.limit == 0 || s.sent < s.limit) {
+		o.putDelivery(s.parked[0])
+		s.parked[0] = delivery{}
+		s.parked = s.parked[1:]
+		s.sent++
+	}
+	if len(s.parked) == 0 {
+		s.parked = nil
+	}
+}
+
+// sendAllTo sends all parked deliveries of a consumer that the client has cancelled. It ignores the
+// limit, because the deliveries must precede the consumer's end. REQUIRES: outbox's mu held.
+func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
+	for _, d := range s.remove(to) {
+		s.sent++
+		o.putDelivery(d)
+	}
+}
+
+// remove removes and returns a consumer's parked deliveries. REQUIRES: outbox's mu held.
+func (s *sharedPrefetch) remove(to *consumer) (removed []delivery) {
+	kept := s.parked[:0]
+	for _, d := range s.parked {
+		if d.to == to {
+			removed = append(removed, d)
+		} else {
+			kept = append(kept, d)
+		}
+	}
+	clear(s.parked[len(kept):])
+	s.parked = kept
+	return removed
+}
+
+// freePrefetch tells the shared prefetch how many deliveries were settled since the
+// last call.
+func (ch *Channel) freePrefetch() {
+	n := ch.freed
+	ch.freed = 0
+	if n == 0 || ch.globalPrefetch.Load() == 0 {
+		return
+	}
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	ch.sharedPrefetch.settled(n, o)
+	o.mu.Unlock()
+}

@@ -1,0 +1,66 @@
+package messaging
+
+import (
+	"fmt"
+	"math/big"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// checkProperties checks the same properties of a publish as RabbitMQ does: user_id and
+// expiration.
+func (c *Connection) checkProperties(properties amqp.RawProperties) error {
+	if properties.Flags()&(amqp.FlagExpiration|amqp.FlagUserID) == 0 {
+		return nil
+	}
+	if user, ok := properties.UserID(); ok && string(user) != c.user && !c.bridge && !c.impersonator() {
+		return amqp.PreconditionFailed("user_id property set to '%s' but authenticated user was '%s'", user, c.user)
+	}
+	if expiration, ok := properties.Expiration(); ok {
+		return checkExpiration(string(expiration))
+	}
+	return nil
+}
+
+// impersonator reports whether the user may set user_id to another user's name.
+func (c *Connection) impersonator() (yes bool) {
+	c.service.metadata.View(func(s *topology.State) {
+		if u := s.Actor(c.user); u != nil {
+			yes = slices.Contains(u.Tags, "impersonator")
+		}
+	})
+	return yes
+}
+
+// maxExpiration is ten years in milliseconds, the most that RabbitMQ 3.10 accepts.
+const maxExpiration = 315_360_000_000
+
+// checkExpiration checks that an expiration is a whole number of milliseconds. The error texts are
+// copied from RabbitMQ, where they contain Erlang terms from string:to_integer.
+func checkExpiration(s string) error {
+	digits := len(s)
+	for i, r := range s {
+		if (r < '0' || r > '9') && (i > 0 || r != '+' && r != '-') {
+			digits = i
+			break
+		}
+	}
+	number, rest := s[:digits], s[digits:]
+	n, ok := new(big.Int).SetString(number, 10)
+	why := ""
+	switch {
+	case !ok:
+		why = "no_integer"
+	case rest != "":
+		why = fmt.Sprintf("{leftover_string,%q}", rest)
+	case n.Sign() < 0:
+		why = fmt.Sprintf("{value_negative,%v}", n)
+	case n.Cmp(big.NewInt(maxExpiration)) > 0:
+		why = fmt.Sprintf("{value_too_large,%v}", n)
+	default:
+		return nil
+	}
+	return amqp.PreconditionFailed("invalid expiration '%s': %s", s, why)
+}

@@ -1,0 +1,381 @@
+package messaging
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/group/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+const (
+	// A message of at least ownSubmissionBytes that arrives in pieces becomes a submission of its own,
+	// instead of being appended to the group's other ops.
+	ownSubmissionBytes = 64 << 10
+)
+
+// Part is the part of a publish that a channel expects next.
+type Part uint8
+
+// A publish consists of BeginPublish, SetProperties, and as many calls of AddBody as its body needs.
+const (
+	NoPart Part = iota
+	PropertiesPart
+	BodyPart
+)
+
+// incoming is a channel's partly received publish. A body in one piece is not stored here: it is
+// copied straight from the input to the ops of its groups. The connection's reader owns this struct.
+type incoming struct {
+	expects   Part
+	mandatory bool
+	route     *route
+	options   queueargs.PublishOptions // parsed from the headers; the next publish reuses the slice options.Producer
+	// properties is a copy, and includes the BCC keys (see withBCC). Its
+	// memory is reused.
+	properties []byte
+	size, got  uint64 // announced and received size of the body, in bytes
+
+	// The slice incoming.assembled holds the pieces of the body that have been received so far.
+	// If incoming.target is set, the slice holds the ops for that target, with the body at their end.
+	assembled []byte
+	target    *target
+
+	routed int // size of the route in bytes, if it was built for this message only
+	held   int // bytes counted in heldMemory
+	large  int // equals incoming.size if the size is at least largeContent; otherwise 0
+	// The flag reserved is true if memory was reserved for a large content: see awaitContents.
+	reserved bool
+}
+
+// dropContent discards the partly received publish.
+func (ch *Channel) dropContent() {
+	ch.releaseHeld()
+	ch.incoming = incoming{}
+}
+
+// holdContent adds the memory of the partly received publish to the connection's held memory.
+func (ch *Channel) holdContent() {
+	in := &ch.incoming
+	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
+		ch.conn.holding.partial.Add(int64(now - in.held))
+		ch.conn.holding.touch()
+		ch.conn.hold(now - in.held)
+		in.held = now
+	}
+}
+
+// releaseHeld releases the held memory of a publish that is complete or dropped.
+func (ch *Channel) releaseHeld() {
+	in := &ch.incoming
+	if in.held > 0 {
+		ch.conn.holding.partial.Add(int64(-in.held))
+		ch.conn.hold(-in.held)
+		in.held = 0
+	}
+	if in.large > 0 {
+		ch.conn.freeContents(in.large, in.reserved)
+		in.large = 0
+	}
+}
+
+// Expects returns the part of a publish that must come next. For the body, it also returns the received
+// and the announced size in bytes.
+func (ch *Channel) Expects() (next Part, got, size uint64) {
+	return ch.incoming.expects, ch.incoming.got, ch.incoming.size
+}
+
+// Publish publishes a whole message. See BeginPublish and SetProperties.
+func (ch *Channel) Publish(exchange, key []byte, mandatory bool, properties, body []byte) error {
+	if err := ch.BeginPublish(exchange, key, mandatory); err != nil {
+		return err
+	}
+	if err := ch.SetProperties(properties, uint64(len(body))); err != nil || len(body) == 0 {
+		return err
+	}
+	return ch.AddBody(body)
+}
+
+// BeginPublish looks up the route at once, so that a bad publish is refused before its body is read. A
+// mandatory message is returned if it reaches no queue. The methods of a publish keep none of their
+// arguments. After an error in one of them, the channel must fail. REQUIRES: the channel expects NoPart.
+func (ch *Channel) BeginPublish(exchange, key []byte, mandatory bool) error {
+	c := ch.conn
+	if !c.publishes {
+		c.publishes = true
+		c.setPublishing()
+	}
+	if c.freesKeys {
+		c.flush() // A buffer submits acks after publishes, where they would free a key too late.
+	}
+	if mandatory && c.link {
+		c.needsQueue.Store(true)
+	}
+	r, err := c.routes.find(c, exchange, key)
+	if err != nil {
+		return err
+	}
+	in := &ch.incoming
+	in.expects, in.mandatory, in.route = PropertiesPart, mandatory && !ch.late, r
+	return nil
+}
+
+// keepOptions stores a copy of o, because o.Producer points into the protocol's input.
+func (in *incoming) keepOptions(o queueargs.PublishOptions) {
+	if o.Sequence > 0 {
+		o.Producer = append(in.options.Producer[:0], o.Producer...)
+	} else {
+		o.Producer = in.options.Producer[:0]
+	}
+	in.options = o
+}
+
+// SetProperties takes a publish's properties, in their stored form, and the size of its body in bytes.
+// If the size is 0, the publish is complete. REQUIRES: the channel expects PropertiesPart, and the
+// properties are well-formed.
+func (ch *Channel) SetProperties(properties amqp.RawProperties, size uint64) (err error) {
+	in, c := &ch.incoming, ch.conn
+	if size > uint64(c.service.config.MaxMessageSize) {
+		return amqp.PreconditionFailed("message size %d is larger than configured max size %d", size, c.service.config.MaxMessageSize)
+	}
+	if properties, err = ch.withReplyQueue(properties); err != nil {
+		return err
+	}
+	if err := c.checkProperties(properties); err != nil {
+		return err
+	}
+	options, err := c.service.quorums.Load().ParseHeaders(properties)
+	if err != nil {
+		return err
+	}
+	in.keepOptions(options)
+	if options.Sequence > 0 {
+		properties = c.withoutLinkProducer(properties, options.Producer)
+	}
+	var more, bcc []string
+	if options.Rewrites {
+		if properties, more, bcc, err = rewriteHeaders(properties); err != nil {
+			return err
+		}
+	}
+	if c.bridge && len(in.route.exchange) == 0 {
+		properties, more = ch.takeBridgeHeader(properties), nil
+	}
+	if in.route.varies || len(more) > 0 {
+		if in.route, err = c.routes.ofMessage(c, in.route, more, properties, &in.options); err != nil {
+			return err
+		}
+		in.routed = in.route.size()
+	}
+	if options.MayDelay {
+		properties = ch.takeDelay(properties)
+	}
+	properties = c.withBCC(properties, bcc)
+	in.size, in.got = size, 0
+	if size == 0 {
+		return ch.enqueue(properties, nil)
+	}
+	in.expects = BodyPart
+	in.properties = append(in.properties[:0], properties...)
+	ch.holdContent()
+	return nil
+}
+
+// AddBody takes the next piece of a publish's body. The last piece completes the publish, and the
+// connection's next Flush submits it. REQUIRES: the channel expects BodyPart, and the piece does not
+// exceed the announced size.
+func (ch *Channel) AddBody(piece []byte) error {
+	in := &ch.incoming
+	got := in.got + uint64(len(piece))
+	if in.got == 0 && got == in.size {
+		return ch.enqueue(in.properties, piece)
+	}
+	if in.got == 0 {
+		ch.assemble()
+	}
+	in.got = got
+	ch.conn.holding.touch()
+	if in.large > 0 {
+		ch.conn.holding.arrived.Add(uint64(len(piece)))
+	}
+	if in.assembled != nil {
+		in.grow(len(piece))
+		in.assembled = append(in.assembled, piece...)
+		ch.holdContent()
+	}
+	if got < in.size {
+		return nil
+	}
+	// Keep the memory reserved between the last piece and the submission.
+	ch.conn.service.held.addHuge(in.large)
+	defer ch.conn.service.held.removeHuge(in.large)
+	if in.target != nil {
+		ch.enqueueAssembled()
+		return nil
+	}
+	return ch.enqueue(in.properties, in.assembled)
+}
+
+// assemble prepares for a body in several pieces. If the message goes to one group, the body is assembled
+// directly after the head of its op, so that the op can be submitted without copying the body again.
+func (ch *Channel) assemble() {
+	in := &ch.incoming
+	if in.size >= largeContent {
+		in.reserved = ch.conn.awaitContents(int(in.size))
+		in.large = int(in.size)
+	}
+	switch {
+	case len(in.route.targets) == 0 && !in.mandatory:
+		// The message will be counted and dropped, so its body is not needed.
+	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
+		in.target = &in.route.targets[0]
+		in.assembled = append(ch.conn.appendProducer(raftgroup.TakeOps(), &in.options, in.route, in.target), in.route.deduplicated...)
+		in.assembled = in.options.AppendPublish(in.assembled, in.target.queues, in.route.exchange, in.route.key, in.properties, int(in.size))
+	default:
+		in.assembled = make([]byte, 0, min(in.size, flushBytes))
+	}
+}
+
+// grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
+// capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
+// four times the body's size. The announced size is not allocated up front, because the client may
+// never send that much.
+func (in *incoming) grow(n int) {
+	if cap(in.assembled)-len(in.assembled) >= n {
+		return
+	}
+	rest := int(in.size-in.got) + n
+	in.assembled = slices.Grow(in.assembled, min(max(len(in.assembled), n), rest))
+}
+
+// enqueue appends a complete message to the buffers of its queues' groups. It fails only if the
+// channel's transaction has grown too large.
+func (ch *Channel) enqueue(properties, body []byte) error {
+	in, c := &ch.incoming, ch.conn
+	r, mandatory, options, size := c.followRoute(in.route), in.mandatory, in.options, in.size
+	ch.endContent()
+	c.tally.published(ch, r, size)
+	tag := ch.nextTag()
+	switch {
+	case ch.mode.Load() == modeTx:
+		if len(r.targets) == 0 {
+			ch.countUnroutable(r, mandatory)
+		}
+		return ch.tx.publish(ch, r, mandatory, &options, properties, body)
+	case len(r.targets) == 0:
+		ch.unroutable(r, mandatory, tag, properties, body)
+		return nil
+	}
+	var shared *sharedConfirm
+	if tag != 0 && len(r.targets) > 1 {
+		shared = &sharedConfirm{left: len(r.targets), possible: len(r.targets)}
+	}
+	for i := range r.targets {
+		t := &r.targets[i]
+		t.buffer.prepare(tag != 0, t.required(options.MinQuorum), options.Delay.For > 0, len(properties)+len(body)+publishOverhead)
+		t.buffer.enqueue(&options, r, t, properties, body)
+		if tag != 0 {
+			t.buffer.confirmTo(ch, tag, shared)
+		}
+		if len(t.buffer.ops) >= flushBytes {
+			t.buffer.flush()
+		}
+	}
+	return nil
+}
+
+// enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
+// submitted at once, but is appended to the group's other ops.
+func (ch *Channel) enqueueAssembled() {
+	in, c := &ch.incoming, ch.conn
+	if r := c.followRoute(in.route); r != in.route {
+		in.route, in.target = r, nil
+		body := in.assembled[len(in.assembled)-int(in.size):]
+		_ = ch.enqueue(in.properties, body) // It can't fail outside a transaction.
+		return
+	}
+	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
+	delayed := in.options.Delay.For > 0
+	c.tally.published(ch, in.route, in.size)
+	ch.endContent()
+	tag := ch.nextTag()
+	if len(ops) < ownSubmissionBytes {
+		b.prepare(tag != 0, quorum, delayed, len(ops))
+		if b.ops == nil {
+			b.ops = ops
+		} else {
+			b.ops = append(b.ops, ops...)
+			raftgroup.GiveOps(ops)
+		}
+		b.published++
+		b.markDirty()
+		if tag != 0 {
+			b.confirmTo(ch, tag, nil)
+		}
+		if len(b.ops) >= flushBytes {
+			b.flush()
+		}
+		return
+	}
+	b.flush()
+	// A publish without a confirm must not time out: its client would never learn of the loss.
+	s := &submission{Submission: gateway.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0, Delays: delayed}}
+	if tag != 0 {
+		s.Quorum, s.confirms = quorum, []confirmRange{{to: ch, first: tag, last: tag}}
+	}
+	b.submit(s, &c.slot, &c.tally)
+}
+
+// nextTag assigns the confirm tag of the publish that has just arrived. It returns 0 if the channel
+// is not in confirm mode.
+func (ch *Channel) nextTag() uint64 {
+	if ch.mode.Load() != modeConfirm {
+		return 0
+	}
+	return ch.confirms.published.Add(1)
+}
+
+// endContent makes the channel ready for the next request.
+func (ch *Channel) endContent() {
+	ch.releaseHeld()
+	in := &ch.incoming
+	properties := in.properties
+	if cap(properties) > smallContent {
+		properties = nil
+	}
+	*in = incoming{properties: properties, options: queueargs.PublishOptions{Producer: in.options.Producer[:0]}}
+}
+
+// unroutable handles a message that is routed to no queue. A mandatory message is returned to the
+// client. In confirm mode the message is confirmed, whether or not it is mandatory.
+func (ch *Channel) unroutable(r *route, mandatory bool, tag uint64, properties, body []byte) {
+	c := ch.conn
+	ch.countUnroutable(r, mandatory)
+	if mandatory {
+		returned := ch.appendReturn(nil, r, properties, body) // The body may be large, so encode it without the lock.
+		c.Send(func(dst []byte) []byte { return append(dst, returned...) })
+	}
+	if tag != 0 {
+		c.outbox.mu.Lock()
+		c.counts.Confirm++
+		c.outbox.putConfirms(ch, tag, tag, false)
+		c.outbox.mu.Unlock()
+	}
+}
+
+func (ch *Channel) countUnroutable(r *route, mandatory bool) {
+	if counts := ch.conn.tally.of(ch); mandatory {
+		counts.ReturnUnroutable++
+	} else {
+		counts.DropUnroutable++
+	}
+	ch.noteUnroutable(r)
+}
+
+// appendReturn appends a returned message.
+func (ch *Channel) appendReturn(dst []byte, r *route, properties, body []byte) []byte {
+	properties, _ = entry.CutBCC(properties)
+	return ch.sink.AppendReturn(dst, entry.Content{Exchange: r.exchange, RoutingKey: r.key, Properties: properties, Body: body})
+}

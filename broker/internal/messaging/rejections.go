@@ -1,0 +1,83 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// rejections collects the messages that a channel rejects for dead-lettering, and preserves their
+// order per queue. Each group keeps its own messages in order. That is not enough after a queue is
+// relocated, because a channel can then hold the queue's messages from two groups. Only the
+// connection's reader uses this type.
+type rejections struct {
+	pending []*rejection                 // rejections not yet sent to their groups, in order
+	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
+}
+
+// rejection is a run of rejected messages from one queue in one group.
+type rejection struct {
+	from     *channelQueue
+	messages []entry.Range // nil once the messages are handed to their group
+	waits    bool          // the queue's previous rejection went to another group and must finish first
+}
+
+func (r *rejections) add(from *channelQueue, message entry.MessageID) {
+	last := r.latest[from.queue.ID]
+	if relocated := last != nil && last.from.buffer != from.buffer; relocated || last == nil || last.messages == nil {
+		if r.latest == nil {
+			r.latest = make(map[entry.QueueID]*rejection)
+		}
+		last = &rejection{from: from, waits: relocated}
+		r.latest[from.queue.ID], r.pending = last, append(r.pending, last)
+	}
+	last.messages = entry.AppendID(last.messages, message)
+}
+
+// handOver hands the pending rejections to their groups.
+func (r *rejections) handOver() {
+	for _, p := range r.pending {
+		if c := p.from.buffer.conn; p.waits {
+			c.wait(&c.slot, c.outbox.awaitDeadLetters)
+		}
+		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages)
+		p.messages = nil
+	}
+	if r.pending = nil; len(r.latest) > maxChannelQueues {
+		r.latest = nil
+	}
+}
+
+// unfinishedRejections counts a channel's rejections that were handed over and are not dead-lettered yet.
+type unfinishedRejections struct {
+	count   int
+	waiting []func() // Invariant: empty if count is 0.
+}
+
+// finishOne returns the callbacks that no longer have to wait.
+func (u *unfinishedRejections) finishOne() (waiting []func()) {
+	if u.count--; u.count == 0 {
+		waiting, u.waiting = u.waiting, nil
+	}
+	return waiting
+}
+
+// afterRejections calls done once the channel's rejections are dead-lettered. The answer to Close waits
+// for that, because a client may remove the dead letters' binding as soon as it has the answer.
+func (ch *Channel) afterRejections(done func()) {
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	waits := ch.dying.count > 0
+	if waits {
+		ch.dying.waiting = append(ch.dying.waiting, done)
+	}
+	o.mu.Unlock()
+	if !waits {
+		done()
+	}
+}
+
+// awaitDeadLetters waits until the messages that the connection has handed over are dead-lettered.
+func (o *outbox) awaitDeadLetters() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.mu.deadLetters.Count > 0 && !o.mustNotWait() {
+		o.room.Wait()
+	}
+}

@@ -1,0 +1,121 @@
+package messaging
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// Direct reply-to (docs/compatibility.md, behaviour 22) works as follows:
+//
+//  1. A requester consumes from the pseudo-queue replyTo.
+//  2. It publishes requests whose reply_to property names the pseudo-queue. The broker replaces
+//     that name by one that is unique to the consumer.
+//  3. The responder publishes to that name through the default exchange.
+//
+// The unique name belongs to the reply queue: an exclusive, auto-delete queue that the broker
+// declares for the consumer. So answers can come from any broker, and the queue is deleted with the
+// channel. RabbitMQ has no such queue, so the reply queue is hidden from clients: they can only
+// declare it passively and publish to it.
+
+const (
+	// replyTo is the pseudo-queue that requesters consume from.
+	replyTo = "amq.rabbitmq.reply-to"
+	// replyQueuePrefix begins the name of every reply queue.
+	replyQueuePrefix = replyTo + "."
+)
+
+// isReplyQueue reports whether queue is the name of a reply queue.
+func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
+
+// WithoutHiddenQueues removes the reply queues and the history queues from a list. The result reuses the slice.
+func WithoutHiddenQueues(queues []*topology.Queue) []*topology.Queue {
+	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) || q.IsHistory() })
+}
+
+// consumeReplyTo starts a consumer of replyTo. The checks and their order are
+// RabbitMQ's. No permission is needed.
+func (ch *Channel) consumeReplyTo(ctx context.Context, m ConsumerSpec, started func(tag string)) error {
+	if err := ch.nameConsumer(&m); err != nil {
+		return err
+	}
+	switch {
+	case !m.NoAck:
+		return amqp.PreconditionFailed("reply consumer cannot acknowledge")
+	case ch.replyQueue() != "":
+		return amqp.PreconditionFailed("reply consumer already set")
+	}
+	c := ch.conn
+	metadata := c.service.metadata
+	wanted := topology.Queue{
+		Vhost: c.vhost, Name: generatedName(replyQueuePrefix), Exclusive: true, AutoDelete: true, Owner: c.id, Type: topology.QueueType(nil),
+	}
+	b := c.groupBuffer(metadata.MemoryGroup())
+	c.exclusive = true // If the queue outlives the channel, it is deleted with the connection.
+	s := &consumer{id: c.service.newConsumerID(), tag: m.Tag, channel: ch, noAck: true, arguments: keptArguments(m.Arguments)}
+	ch.run(ctx, func(ctx context.Context) error {
+		q, _, err := metadata.DeclareQueue(ctx, wanted)
+		if err != nil {
+			return err
+		}
+		s.queue, s.channelQueue = q, ch.newChannelQueue(q, b, s.id, nil)
+		if err := s.attach(ctx, started); err != nil {
+			return err
+		}
+		ch.replies = s
+		return nil
+	})
+	return nil
+}
+
+// replyQueue returns the name of the channel's reply queue, or "" if the channel has no reply
+// consumer.
+func (ch *Channel) replyQueue() string {
+	s := ch.replies
+	if s == nil {
+		return ""
+	}
+	o := &ch.conn.outbox
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if ch.tags[s.tag] != s {
+		return ""
+	}
+	return s.queue.Name
+}
+
+// declareReplyTo handles a declaration, passive or not, of replyTo or of a reply queue. A
+// responder uses such a declare to ask whether the requester still waits for its answer.
+func (ch *Channel) declareReplyTo(name string, answer func(QueueInfo)) error {
+	exists := name == replyTo
+	if isReplyQueue(name) {
+		ch.conn.service.metadata.View(func(s *topology.State) { exists = s.Queue(ch.conn.vhost, name) != nil })
+	}
+	if !exists {
+		return topology.NoSuchQueue(ch.conn.vhost, name)
+	}
+	ch.lastQueue = name
+	answer(QueueInfo{Name: name, Consumers: 1})
+	return nil
+}
+
+// withReplyQueue replaces replyTo in a request's properties by the name of the channel's
+// reply queue. The result is valid until the channel receives its next message.
+func (ch *Channel) withReplyQueue(properties amqp.RawProperties) (amqp.RawProperties, error) {
+	if properties.Flags()&amqp.FlagReplyTo == 0 {
+		return properties, nil
+	}
+	if name, _ := properties.ReplyTo(); string(name) != replyTo {
+		return properties, nil
+	}
+	to := ch.replyQueue()
+	if to == "" {
+		return nil, amqp.PreconditionFailed("fast reply consumer does not exist")
+	}
+	in := &ch.incoming
+	in.properties = properties.AppendWithReplyTo(in.properties[:0], to)
+	return in.properties, nil
+}

@@ -1,0 +1,32 @@
+package messaging
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
+// that the client copied from another message. It returns two lists of routing keys: the first
+// (more) from CC and BCC, and the second (bcc) from BCC only. Few publishes have any of these headers.
+func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
+	var p amqp.Properties
+	if err := p.Parse(properties); err != nil {
+		return nil, nil, nil, err
+	}
+	if more, bcc, err = queueargs.TakeKeys(p.Headers); err != nil {
+		return nil, nil, nil, err
+	}
+	queueargs.MarkDeaths(p.Headers)
+	return p.Append(nil), more, bcc, nil
+}
+
+// withBCC returns the properties as the log stores them: with the BCC keys, which are used for
+// routing if the message is dead-lettered. It omits the keys while any broker of the cluster runs
+// version 0.2.0, because such a broker would send the keys to consumers.
+func (c *Connection) withBCC(properties []byte, bcc []string) []byte {
+	if len(bcc) == 0 || c.service.metadata.FormatLevel() < 2 {
+		return properties
+	}
+	return entry.WithBCC(properties, entry.EncodeKeys(bcc))
+}

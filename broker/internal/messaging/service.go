@@ -1,0 +1,148 @@
+package messaging
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Config configures a Service.
+type Config struct {
+	Name             string          // the broker's name
+	Copies           int             // copies per queue, including this broker's; see SetCopies
+	AckQuorum        string          // default ack quorum of queues; "" for the majority
+	DefaultQueueType string          // for vhosts that set none; "" for classic
+	MaxMessageSize   int64           // maximum size of a body, in bytes
+	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
+	MaxConnections   int             // 0 for no limit
+	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
+	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
+	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
+	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
+	Cluster          Cluster
+	// Group returns the handle to a group, or nil if this broker can't reach it.
+	Group func(entry.GroupID) Group
+	// Leads is used as topology.Message.IsLocal. It runs while the topology is locked, and may be nil.
+	Leads func(*topology.Queue) bool
+	// Replay copies the history of a new binding's source to the binding's destination. It returns
+	// the number of copied messages, also with an error.
+	Replay func(context.Context, *topology.Binding) (uint64, error)
+	// AwaitAlarm waits briefly for an alarm to end. It describes the alarm that remains, or returns "".
+	AwaitAlarm func(context.Context) string
+	// Bodies returns a reader of message bodies for one goroutine. The reader releases the goroutine's
+	// processor slot while it is blocked. ctx cancels the reader's waits for other brokers.
+	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
+	// Unique maps n to a number that no other broker of the cluster uses.
+	Unique func(n uint64) uint64
+	// CallContext bounds how long a request may wait for other brokers. The context's cause
+	// explains a timeout. By default there is no timeout.
+	CallContext boundContext
+}
+
+// churn counts the connections and channels that were opened and closed, and the queues that were
+// declared, since the broker started.
+type churn struct {
+	opened, closed                 atomic.Uint64 // connections
+	channelsOpened, channelsClosed atomic.Uint64
+	queuesDeclared                 atomic.Uint64
+	replayed                       atomic.Uint64 // messages of recent histories
+	types                          exchangeTypeCounts
+}
+
+// Service serves a broker's clients, whatever their protocol. Its methods are safe from any goroutine.
+type Service struct {
+	metadata    Metadata
+	config      Config
+	quorums     atomic.Pointer[queueargs.AckQuorums]
+	connections *connections
+	usage       usage
+	crowd       atomic.Int64 // the open channels and the consumers of all connections
+	memoryAlarm atomic.Bool
+	counts      churn
+	slots       *slots.Slots
+	windows     sharedWindows
+	held        heldMemory
+	routes      atomic.Int64 // bytes in the route caches of all connections
+	exchanges   countedExchanges
+	incidents   incidents.Log
+	ignored     ignoredArguments
+	// The number of channels and of consumers created so far.
+	channels, consumers atomic.Uint64
+}
+
+// New returns a service for the topology and the queues that metadata provides.
+func New(metadata Metadata, config Config) *Service {
+	if config.CallContext == nil {
+		config.CallContext = context.WithCancel
+	}
+	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), slots: slots.New(config.Slots)}
+	s.SetCopies(config.Copies)
+	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
+	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit
+	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
+	return s
+}
+
+// SetCopies sets the number of copies of each queue. When that number changes, call SetCopies before
+// the topology's version changes, because connections cache their routes until the next version.
+func (s *Service) SetCopies(n int) {
+	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)
+	s.quorums.Store(&quorums)
+}
+
+// newChannelID and newConsumerID return ids that are unique in the cluster.
+func (s *Service) newChannelID() queue.ChannelID {
+	return queue.ChannelID(s.config.Unique(s.channels.Add(1)))
+}
+
+func (s *Service) newConsumerID() queue.ConsumerID {
+	return queue.ConsumerID(s.config.Unique(s.consumers.Add(1)))
+}
+
+// Slots returns the slots that all connections share. A protocol needs them for work outside a connection.
+func (s *Service) Slots() *slots.Slots { return s.slots }
+
+// CountOpened counts a socket that a protocol has accepted, whether or not its client logs in.
+func (s *Service) CountOpened() { s.counts.opened.Add(1) }
+
+// CountClosed counts the end of a socket for which CountOpened was called.
+func (s *Service) CountClosed() { s.counts.closed.Add(1) }
+
+// Greeting is what a protocol may tell a client before the login.
+type Greeting struct {
+	ClusterName string
+	ClusterID   string   // "" if the broker belongs to no cluster yet
+	ForLinks    []string // the capabilities of package entry that the cluster has
+}
+
+// Greeting returns the current greeting.
+func (s *Service) Greeting() (g Greeting) {
+	s.metadata.View(func(state *topology.State) {
+		g.ClusterName = cmp.Or(state.ClusterName(), s.config.Name)
+		if members := state.Members(); members != nil {
+			g.ClusterID = fmt.Sprintf("%016x", members.Cluster)
+		}
+		// Below LinkLevel, a queue's arrival in a new group is not recorded, so a link's retry could be lost: see appendProducer.
+		if state.FormatLevel() < topology.LinkLevel {
+			return
+		}
+		g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability)
+		if s.identifies(state) {
+			g.ForLinks = append(g.ForLinks, entry.IdentityCapability)
+		}
+		if state.FormatLevel() >= topology.ReleaseLevel {
+			g.ForLinks = append(g.ForLinks, entry.LinkReturnsCapability)
+		}
+	})
+	return g
+}

@@ -1,0 +1,50 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+
+// Outcome says how a client settles a delivery.
+type Outcome uint8
+
+const (
+	// Acked deletes the message.
+	Acked Outcome = iota
+	// Requeued and Nacked put the message back into its queue. They differ only in a queue with
+	// delayed retry, for which Requeued is a failure and Nacked is not.
+	Requeued
+	Nacked
+	// Rejected means that the message is dead-lettered. If the queue has no dead-letter exchange, the
+	// message is deleted, as after an ack.
+	Rejected
+)
+
+// Settle settles the delivery with the given tag. If multiple is set, it also settles all earlier
+// deliveries, and the tag 0 stands for all. The connection's next Flush submits the settlements. In a
+// transaction they wait for Commit instead.
+func (ch *Channel) Settle(tag uint64, multiple bool, to Outcome) error {
+	one := func(tag uint64, d unackedDelivery) {
+		if ch.tx != nil {
+			ch.tx.settled = append(ch.tx.settled, txSettlement{tag, d, to})
+		} else {
+			d.channelQueue.settle(d.message, to)
+		}
+	}
+	known := false
+	if multiple {
+		known = ch.unacked.takeUpTo(tag, one)
+	} else if d, ok := ch.unacked.take(tag); ok {
+		known = true
+		one(tag, d)
+	}
+	if !known && !ch.unacked.mayHaveExpired(tag) {
+		return amqp.PreconditionFailed("unknown delivery tag %d", tag)
+	}
+	ch.freePrefetch()
+	return nil
+}
+
+// RequeueAll requeues all unacked deliveries at once, even in a transaction.
+func (ch *Channel) RequeueAll() {
+	ch.unacked.takeUpTo(0, func(_ uint64, d unackedDelivery) { d.channelQueue.settle(d.message, Nacked) })
+	ch.freePrefetch()
+	ch.conn.flush()
+}

@@ -1,0 +1,133 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+
+// This process can be paused, by SIGSTOP or by the hypervisor. A delivery is stale if it arrived
+// before such a pause. During the pause, the group's leader may have declared this broker lost and
+// given the message to another consumer. The pause detector starts a new epoch after each pause.
+//
+//  1. Before each write to the socket the writer reads the epoch. If the epoch has changed, the
+//     deliveries in the buffer are taken out again (removeStale).
+//  2. For each delivery of an earlier epoch the writer asks the group's gateway which channel owns
+//     the message (stillOwned). If the answer is Owned, the delivery is written. If the answer is
+//     Reassigned, the delivery is skipped. If the answer is Unknown, the delivery and all later
+//     deliveries to that consumer are held back. Other output is still sent.
+//  3. When the leader has answered the gateway, Service.RecheckStale wakes the writers, and
+//     they recheck the held-back deliveries (writeStale).
+//
+// Data that the socket accepted before the pause can't be held back. The rest of a write in
+// progress can't be held back either. That rest is at most one buffer (64 KiB plus the delivery
+// that filled the buffer) or one large body.
+
+// stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
+// holds the delivery back or skips it.
+func (w *writer) stillOwned(d *delivery) bool {
+	to := d.to
+	if to.stale > 0 {
+		w.holdBack(d)
+		return false
+	}
+	key := gateway.OwnershipKey{Channel: to.channel.id, Queue: to.queue.ID}
+	switch to.channelQueue.buffer.group.OwnershipOf(key, d.message, d.epoch, w.epoch) {
+	case gateway.Owned:
+		return true
+	case gateway.Reassigned:
+		w.skipReassigned(d)
+	default:
+		w.holdBack(d)
+	}
+	return false
+}
+
+func (w *writer) holdBack(d *delivery) {
+	w.stale = append(w.stale, *d)
+	d.to.stale++
+}
+
+// skipReassigned skips a delivery whose message was given to another consumer.
+func (w *writer) skipReassigned(d *delivery) {
+	to := d.to
+	w.conn.log.Debug("a delivery from before a pause was reassigned", "queue", to.queue.Name, "message", uint64(d.message))
+	if to.get {
+		w.answerGetEmpty(to)
+		return
+	}
+	if !to.noAck { // If the consumer is a no-ack consumer, the gateway has already given the credit back.
+		w.skip(to)
+	}
+}
+
+// encodeEnd appends the answer to Cancel. If deliveries to that consumer are held back, it
+// holds the answer back behind them.
+func (w *writer) encodeEnd(d *delivery) {
+	if d.to.stale > 0 {
+		w.holdBack(d)
+		return
+	}
+	e := encoded{delivery: d, from: len(w.buffer)}
+	w.buffer = d.to.channel.sink.AppendEnded(w.buffer, d.to.tag)
+	e.to = len(w.buffer)
+	w.encoded = append(w.encoded, e)
+}
+
+// writeStale goes through all held-back deliveries in order, and writes those whose channel is
+// known to still own the message. It takes linear time, so it runs only after a leader has answered.
+func (w *writer) writeStale() error {
+	stale := w.stale
+	w.stale = nil
+	w.bodies.Expect(&outgoing{deliveries: stale})
+	for i := range stale {
+		stale[i].to.stale = 0
+	}
+	for i := range stale {
+		if err := w.encode(&stale[i]); err != nil {
+			return err
+		}
+		if err := w.flushFull(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeStale takes the deliveries out of the buffer and holds them back, because they were
+// encoded before a pause. Other output stays in the buffer.
+func (w *writer) removeStale() {
+	kept, at := make([]byte, 0, cap(w.buffer)), 0
+	for i := range w.encoded {
+		e := &w.encoded[i]
+		if e.from == e.to {
+			w.written(e)
+			continue
+		}
+		d, to := e.delivery, e.delivery.to
+		if d.isEnd && to.stale == 0 {
+			continue
+		}
+		kept = append(kept, w.buffer[at:e.from]...)
+		at = e.to
+		if d.isEnd || to.noAck {
+			w.holdBack(d)
+		} else if _, unacked := to.channel.unacked.take(e.tag); unacked {
+			w.holdBack(d)
+		} else {
+			kept = w.skipAcked(kept, to)
+		}
+	}
+	w.buffer = append(kept, w.buffer[at:]...)
+	clear(w.encoded)
+	w.encoded = w.encoded[:0]
+	if len(w.stale) > 0 {
+		w.conn.outbox.recheckStale() // The leader may have answered already.
+	}
+}
+
+// skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). If the
+// delivery answers a Get, skipAcked appends to the given buffer that the queue is empty.
+func (w *writer) skipAcked(kept []byte, to *consumer) []byte {
+	if to.get {
+		return to.channel.sink.AppendEmpty(kept)
+	}
+	w.addCredit(to)
+	return kept
+}

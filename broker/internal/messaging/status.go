@@ -1,0 +1,187 @@
+package messaging
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// This file describes connections, channels and consumers for the HTTP API.
+
+// ListConnections returns all open connections.
+func (s *Service) ListConnections() []apitypes.Connection {
+	connections := s.connections.list()
+	list := make([]apitypes.Connection, len(connections))
+	for i, c := range connections {
+		list[i] = c.describe()
+	}
+	return list
+}
+
+func (c *Connection) describe() apitypes.Connection {
+	d := apitypes.Connection{
+		Name: c.name, Vhost: c.vhost, User: c.user, State: string(c.BlockState()), Node: c.service.config.Name, Type: "network",
+		ConnectedAt: c.started.UnixMilli(), Timeout: int64(c.heartbeat.Seconds()), ClientProperties: c.properties,
+	}
+	if c.state.Load() != Running {
+		d.State = "closing"
+	}
+	for _, ch := range c.allChannels() {
+		if ch.state.Load() != channelClosed {
+			d.Channels++
+		}
+	}
+	d.BytesIn, d.BytesOut = c.peer.Traffic()
+	local, remote := c.peer.Addresses()
+	d.Host, d.Port = hostPort(local)
+	d.PeerHost, d.PeerPort = hostPort(remote)
+	c.peer.Describe(&d)
+	return d
+}
+
+func hostPort(address net.Addr) (string, int) {
+	if tcp, ok := address.(*net.TCPAddr); ok {
+		return tcp.IP.String(), tcp.Port
+	}
+	return address.String(), 0
+}
+
+// ConnectionNames maps the ids of the open connections to their names. Exclusive queues record
+// their owners by id.
+func (s *Service) ConnectionNames() map[string]string {
+	names := make(map[string]string)
+	for _, c := range s.connections.unsorted() {
+		names[c.id] = c.name
+	}
+	return names
+}
+
+// ListChannels returns the open channels of all connections.
+func (s *Service) ListChannels() []apitypes.Channel {
+	var list []apitypes.Channel
+	for _, c := range s.connections.list() {
+		for _, ch := range c.channelList() {
+			list = append(list, ch.describe())
+		}
+	}
+	return list
+}
+
+// channelList returns the connection's open channels. Safe from any goroutine.
+func (c *Connection) channelList() []*Channel {
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Keys(c.channels)), func(ch *Channel) bool { return ch.released })
+}
+
+// allChannels returns the channels that are not forgotten. Safe from any goroutine.
+func (c *Connection) allChannels() []*Channel {
+	c.outbox.mu.Lock()
+	defer c.outbox.mu.Unlock()
+	return slices.Collect(maps.Keys(c.channels))
+}
+
+// details returns the names of the channel and of its connection.
+func (ch *Channel) details() apitypes.ChannelDetails {
+	c := ch.conn
+	_, remote := c.peer.Addresses()
+	host, port := hostPort(remote)
+	given, _ := c.properties["connection_name"].(string)
+	return apitypes.ChannelDetails{
+		Name: fmt.Sprintf("%s (%d)", c.name, ch.number), Number: int(ch.number), Node: c.service.config.Name, User: c.user,
+		ConnectionName: c.name, UserName: strings.ToValidUTF8(given, "\uFFFD"), PeerHost: host, PeerPort: port,
+	}
+}
+
+func (ch *Channel) describe() apitypes.Channel {
+	c, id, mode := ch.conn, ch.details(), ch.mode.Load()
+	d := apitypes.Channel{
+		Name: id.Name, Number: id.Number, Node: id.Node, Vhost: c.vhost, User: c.user, State: "running",
+		Connection: apitypes.ConnectionDetails{Name: c.name, PeerHost: id.PeerHost, PeerPort: id.PeerPort, UserName: id.UserName},
+		Confirm:    mode == modeConfirm, Transactional: mode == modeTx,
+		Prefetch: ch.prefetch.Load(), GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
+	}
+	c.outbox.mu.Lock()
+	d.Consumers = len(ch.tags)
+	confirmed := ch.confirms.total
+	d.Counters = ch.counts
+	d.Counters.Confirm = ch.confirms.stored
+	c.outbox.mu.Unlock()
+	// Read the count of publishes last, so that it is never smaller than the count of confirms.
+	d.Unconfirmed = ch.confirms.published.Load() - confirmed
+	return d
+}
+
+// ConsumersOf returns the consumers of a queue that are connected to this broker. O(all
+// consumers).
+func (s *Service) ConsumersOf(q entry.QueueID) []apitypes.Consumer {
+	return s.listConsumers(func(s *consumer) bool { return s.queue.ID == q })
+}
+
+// HoldersOf returns the channels that have unacked messages of a queue. O(all their unacked messages).
+func (s *Service) HoldersOf(q entry.QueueID) (list []apitypes.Holder) {
+	for _, c := range s.connections.list() {
+		for _, ch := range c.channelList() {
+			if n, since := ch.unacked.of(q); n > 0 {
+				list = append(list, apitypes.Holder{Channel: ch.details(), Messages: n, Age: max(time.Since(time.Unix(0, since)), 0).Milliseconds()})
+			}
+		}
+	}
+	return list
+}
+
+// ListConsumers returns all consumers connected to this broker, except direct reply-to consumers.
+func (s *Service) ListConsumers() []apitypes.Consumer {
+	return s.listConsumers(func(s *consumer) bool { return !isReplyQueue(s.queue.Name) })
+}
+
+func (s *Service) listConsumers(wanted func(*consumer) bool) (list []apitypes.Consumer) {
+	for _, c := range s.connections.list() {
+		c.outbox.mu.Lock()
+		for _, s := range c.consumers {
+			if wanted(s) {
+				list = append(list, s.describe())
+			}
+		}
+		c.outbox.mu.Unlock()
+	}
+	return list
+}
+
+func (s *consumer) describe() apitypes.Consumer {
+	return apitypes.Consumer{
+		Tag: s.tag, AckRequired: !s.noAck, Active: true, Status: "up", Exclusive: s.exclusive, Prefetch: s.prefetch, Arguments: s.arguments,
+		Timeout: int(s.timeout().Milliseconds()),
+		Channel: s.channel.details(), Queue: apitypes.QueueName{Vhost: s.queue.Vhost, Name: s.queue.Name},
+	}
+}
+
+// Count fills in the totals that come from the broker's connections.
+func (s *Service) Count(t *figures.Totals) {
+	n := &s.counts
+	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
+	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
+	t.QueuesDeclared = n.queuesDeclared.Load()
+	t.ExchangeTypes, t.Replayed = n.types.read(), n.replayed.Load()
+	// If a connection ends after the next line, it is still counted only once, as an open connection.
+	open, ended := s.connections.counted()
+	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
+	t.BytesIn, t.BytesOut = ended.received, ended.sent
+	for _, c := range open {
+		c.outbox.mu.Lock()
+		t.Counters.Add(&c.counts)
+		t.Published.Add(&c.published)
+		received, sent := c.peer.Traffic()
+		t.BytesIn, t.BytesOut = t.BytesIn+received, t.BytesOut+sent
+		t.Channels += c.openChannels
+		t.Consumers += len(c.consumers)
+		c.outbox.mu.Unlock()
+	}
+}

@@ -1,0 +1,96 @@
+package messaging
+
+import (
+	"math/bits"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+)
+
+const (
+	// A consumer is stuck if it holds messages and settles none for stuckAfter. A consumer that is known
+	// to be slow gets slowFactor times its longest pause so far.
+	stuckAfter = 2 * time.Minute
+	slowFactor = 3
+)
+
+// ackPace follows how a consumer settles its deliveries. The mutex of the channel's unacked deliveries
+// guards it. A delivery or a settlement only increments a counter; the periodic look does the rest.
+type ackPace struct {
+	delivered, settled uint64
+	seen               uint64 // the value of settled at the last look
+	// The looks from since to last found unacked deliveries, and no new settlement.
+	since, last time.Time
+	longest     time.Duration // the longest such pause that a settlement has ended
+}
+
+// look notes that the consumer holds messages now. It returns for how long the consumer has settled
+// none, and whether that is unusually long.
+func (p *ackPace) look(now time.Time) (pause time.Duration, unusual bool) {
+	if p.settled != p.seen || p.since.IsZero() {
+		p.longest = max(p.longest, p.last.Sub(p.since))
+		p.seen, p.since = p.settled, now
+	}
+	p.last, pause = now, now.Sub(p.since)
+	return pause, pause >= max(stuckAfter, slowFactor*p.longest)
+}
+
+// stuckConsumer describes a consumer that has settled nothing for an unusually long time.
+type stuckConsumer struct {
+	from     *channelQueue
+	messages uint64
+	pause    time.Duration
+}
+
+// stuck returns the channel's stuck consumers. It reads the unacked deliveries only until it has met each
+// consumer that holds some, because deliveries and acks wait meanwhile. REQUIRES: each call has a new time.
+func (u *unacked) stuck(now time.Time) (found []stuckConsumer) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	left := u.mu.count
+	for _, c := range u.mu.chunks {
+		if left <= 0 {
+			break
+		}
+		if c == nil {
+			continue
+		}
+		for live := c.live; live != 0; live &= live - 1 {
+			from := c.entries[bits.TrailingZeros64(live)].channelQueue
+			if from.pace.last.Equal(now) {
+				continue
+			}
+			held := from.pace.delivered - from.pace.settled
+			left -= int(held)
+			if pause, unusual := from.pace.look(now); unusual {
+				found = append(found, stuckConsumer{from, held, pause})
+			}
+		}
+	}
+	return found
+}
+
+// stuckConsumers returns up to incidents.MaxCases consumers that hold messages and settle none.
+func (s *Service) stuckConsumers(now time.Time) (cases []apitypes.Case) {
+	for _, c := range s.connections.unsorted() {
+		if c.link {
+			continue // A link holds messages while its destination refuses them, and reports that itself.
+		}
+		for _, ch := range c.channelList() {
+			for _, h := range ch.unacked.stuck(now) {
+				// A consumer timeout says how long the work may take, so half of that time is no reason to worry.
+				if len(cases) == incidents.MaxCases || h.pause < h.from.timeout(c.currentRecord(h.from.queue))/2 {
+					continue
+				}
+				details := ch.details()
+				one := apitypes.Case{Vhost: c.vhost, Queue: h.from.queue.Name, Channel: &details, Messages: h.messages, Age: h.pause.Milliseconds()}
+				if consumer := ch.consumerOf(h.from.subscription); consumer != nil {
+					one.ConsumerTag = consumer.tag
+				}
+				cases = append(cases, one)
+			}
+		}
+	}
+	return cases
+}

@@ -1,0 +1,124 @@
+package messaging
+
+import (
+	"cmp"
+
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// Each goroutine counts the messages that it handles in a private tally. The goroutine adds the tally
+// to the shared counters (flushLocked) when it already holds the outbox's mutex for other work. The
+// reader does so when it submits, and the writer when it takes the next batch. So counting needs no
+// lock or atomic operation per message.
+// The shared counters are:
+//
+//	Channel.counts          the counts of one channel
+//	Connection.counts       the counts of all channels of a connection
+//	Connection.published    the publishes on those channels
+//	connections.mu.ended    the counts of the connections that have ended
+//	Service.exchanges       the counts of each exchange
+//	Service.counts.types    the counts of some exchange types
+//
+// The outbox's mutex guards the first three. The last two have atomic counters, which all
+// connections share. These atomic counters are updated once per batch.
+
+// maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
+const maxTallied = 16
+
+// tally holds one goroutine's counts that are not in the shared counters yet.
+type tally struct {
+	entries []tallied
+	sizes   figures.Published // only Bytes and Sizes are used
+}
+
+type tallied struct {
+	figures.Counters
+	channel  *Channel
+	exchange *exchangeCounts // the exchange of the publishes; nil if there were none
+	queued   uint64          // number of destination queues, summed over the publishes
+	// These fields are set only if the exchange's type is counted.
+	exchangeType countedType
+	ofType       figures.ExchangeTraffic
+}
+
+// of returns the counters of a channel. The pointer is valid until the next call. REQUIRES: the
+// outbox's mutex is not held.
+func (t *tally) of(ch *Channel) *figures.Counters { return &t.entry(ch, nil).Counters }
+
+// published counts a publish on route r. size is the body's length in bytes.
+func (t *tally) published(ch *Channel, r *route, size uint64) {
+	e := t.entry(ch, r.counts)
+	e.Publish++
+	e.queued += r.fanout
+	if r.exchangeType != 0 {
+		e.exchangeType = r.exchangeType
+		e.ofType.Published++
+		if r.fanout == 0 {
+			e.ofType.Unroutable++
+		}
+	}
+	t.sizes.Bytes += size
+	t.sizes.Sizes[sizeClass(size)]++
+}
+
+// entry returns the last entry if it matches the channel and exchange, or else appends a new one.
+func (t *tally) entry(ch *Channel, exchange *exchangeCounts) *tallied {
+	if n := len(t.entries); n > 0 {
+		last := &t.entries[n-1]
+		if last.channel == ch && (last.exchange == exchange || exchange == nil || last.exchange == nil) {
+			last.exchange = cmp.Or(last.exchange, exchange)
+			return last
+		}
+		if n >= maxTallied {
+			t.flush(ch.conn)
+		}
+	}
+	t.entries = append(t.entries, tallied{channel: ch, exchange: exchange})
+	return &t.entries[len(t.entries)-1]
+}
+
+// flushLocked adds the tally to the shared counters and empties the tally. REQUIRES: the outbox's
+// mutex is held.
+func (t *tally) flushLocked() {
+	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
+		t.entries[0].channel.conn.published.Add(&t.sizes)
+		t.sizes = figures.Published{}
+	}
+	for i := range t.entries {
+		e := &t.entries[i]
+		e.channel.conn.published.Routed += e.queued
+		if e.channel.mode.Load() == modeConfirm {
+			e.channel.conn.published.Confirmable += e.Publish
+		}
+		e.channel.counts.Add(&e.Counters)
+		e.channel.conn.counts.Add(&e.Counters)
+		if e.exchange != nil {
+			e.exchange.in.Add(e.Publish)
+			e.exchange.out.Add(e.queued)
+		}
+		if e.exchangeType != 0 {
+			e.channel.conn.service.counts.types.add(e.exchangeType, e.ofType)
+		}
+	}
+	clear(t.entries)
+	t.entries = t.entries[:0]
+}
+
+// flush is like flushLocked, but locks the outbox's mutex itself.
+func (t *tally) flush(c *Connection) {
+	if len(t.entries) > 0 {
+		c.outbox.mu.Lock()
+		t.flushLocked()
+		c.outbox.mu.Unlock()
+	}
+}
+
+// sizeClass returns the index in figures.Published.Sizes for a body of the given size in bytes.
+func sizeClass(size uint64) int {
+	for i, most := range figures.MessageSizes {
+		if size <= uint64(most) {
+			return i
+		}
+	}
+	return len(figures.MessageSizes)
+}

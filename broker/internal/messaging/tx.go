@@ -1,0 +1,211 @@
+package messaging
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+const (
+	// maxTxBytes bounds what one transaction may hold until its commit.
+	maxTxBytes = 128 << 20
+	// A transaction larger than txEntryBytes is committed in several entries. One huge entry would
+	// block its group and the links to the mirrors for too long.
+	txEntryBytes = 4 << 20
+	// referenceBytes is a queue's memory overhead per message.
+	referenceBytes = 40
+)
+
+// transaction buffers a channel's publishes and settlements until Commit. Each group then gets
+// its part of the transaction as one submission, which is applied atomically. A very large part is
+// split into several submissions. Only the goroutine that owns the channel uses a transaction.
+type transaction struct {
+	parts       []txPart
+	settled     []txSettlement
+	returns     []byte // the encoded returns of unroutable mandatory publishes
+	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
+	relocations uint64 // value of Metadata.Relocations before the first publish
+	fansOut     bool   // true if some publish is routed to more than one relocatable queue
+}
+
+// txPart holds a transaction's ops for one group.
+type txPart struct {
+	buffer *groupBuffer
+	full   [][]byte // earlier ops, in chunks of txEntryBytes or a little more
+	ops    []byte
+	// quorum is the strongest ack quorum among the part's publishes. If the part has settlements,
+	// the quorum is at least a majority.
+	quorum      replicate.Quorum
+	settlements []gateway.Settlement
+	delays      bool // some publish is delayed
+}
+
+// txSettlement is a delivery that was acked, nacked or rejected.
+type txSettlement struct {
+	tag      uint64
+	delivery unackedDelivery
+	to       Outcome
+}
+
+// EnableTransactions makes the channel's publishes and settlements wait for Commit from now on.
+func (ch *Channel) EnableTransactions() error {
+	if ch.mode.Load() == modeConfirm {
+		return amqp.PreconditionFailed("cannot switch from confirm to tx mode")
+	}
+	if ch.tx == nil {
+		ch.tx = new(transaction)
+	}
+	ch.mode.Store(modeTx)
+	return nil
+}
+
+// publish buffers a message. It returns an error if the message makes the transaction too large.
+func (tx *transaction) publish(ch *Channel, r *route, mandatory bool, o *queueargs.PublishOptions, properties, body []byte) error {
+	if len(tx.parts) == 0 {
+		tx.relocations = r.relocations
+	}
+	tx.fansOut = tx.fansOut || r.movable > 1
+	before := len(tx.returns)
+	if len(r.targets) == 0 && mandatory {
+		tx.returns = ch.appendReturn(tx.returns, r, properties, body)
+	}
+	added := len(tx.returns) - before
+	for i := range r.targets {
+		t := &r.targets[i]
+		p := tx.part(t.buffer)
+		if len(p.ops) >= txEntryBytes {
+			p.full, p.ops = append(p.full, p.ops), nil
+		}
+		before := len(p.ops)
+		p.quorum = ch.conn.service.quorums.Load().Stronger(p.quorum, t.required(o.MinQuorum))
+		p.delays = p.delays || o.Delay.For > 0
+		p.ops = append(ch.conn.appendProducer(p.ops, o, r, t), r.deduplicated...)
+		p.ops = append(o.AppendPublish(p.ops, t.queues, r.exchange, r.key, properties, len(body)), body...)
+		added += len(p.ops) - before + len(t.queues)*referenceBytes
+	}
+	tx.bytes += added
+	ch.conn.hold(added)
+	if tx.bytes > maxTxBytes+int(ch.conn.service.config.MaxMessageSize) {
+		return amqp.PreconditionFailed("transaction larger than %d bytes", maxTxBytes)
+	}
+	return nil
+}
+
+// dropTransaction forgets a closing channel's open transaction, if it has one.
+func (ch *Channel) dropTransaction() {
+	if ch.tx != nil {
+		ch.conn.hold(-ch.tx.bytes)
+		ch.tx = nil
+	}
+}
+
+// part returns the part for a group.
+func (tx *transaction) part(b *groupBuffer) *txPart {
+	for i := range tx.parts {
+		if tx.parts[i].buffer == b {
+			return &tx.parts[i]
+		}
+	}
+	tx.parts = append(tx.parts, txPart{buffer: b, quorum: replicate.QuorumLeader})
+	return &tx.parts[len(tx.parts)-1]
+}
+
+// Commit submits the transaction and answers when every group has applied its part.
+func (ch *Channel) Commit(ctx context.Context, answer func()) error {
+	if ch.mode.Load() != modeTx {
+		return amqp.PreconditionFailed("channel is not transactional")
+	}
+	tx := ch.tx
+	ch.tx = new(transaction)
+	ch.conn.flush()
+	tx.followQueues(ch.conn)
+	tx.appendSettled()
+	ch.conn.relocations.committing.Add(1)
+	ch.freePrefetch()
+	within := func(ctx context.Context) (context.Context, context.CancelFunc) {
+		return context.WithTimeout(ctx, time.Duration(max(tx.entries(), 1))*gateway.CallTimeout)
+	}
+	ch.runWithin(ctx, within, func(ctx context.Context) error {
+		defer ch.conn.hold(-tx.bytes)
+		switch err := tx.commit(ctx, ch.conn); {
+		case err == errRefused:
+			return amqp.PreconditionFailed("partial tx completion") // RabbitMQ's text.
+		case err != nil:
+			return amqp.InternalError("transaction not committed: %v", err)
+		}
+		ch.conn.Send(func(dst []byte) []byte { return append(dst, tx.returns...) })
+		answer()
+		return nil
+	})
+	return nil
+}
+
+// appendSettled appends the settlements to the parts of their groups.
+func (tx *transaction) appendSettled() {
+	var channelQueues []*channelQueue
+	for _, s := range tx.settled {
+		from := s.delivery.channelQueue
+		if from.empty() {
+			channelQueues = append(channelQueues, from)
+		}
+		from.add(s.delivery.message, s.to)
+	}
+	for _, s := range channelQueues {
+		p := tx.part(s.buffer)
+		p.quorum = s.buffer.conn.service.quorums.Load().Stronger(p.quorum, replicate.QuorumMajority)
+		p.ops, p.settlements = s.appendOps(p.ops, p.settlements)
+	}
+}
+
+// entries returns how many submissions the transaction needs.
+func (tx *transaction) entries() (n int) {
+	for i := range tx.parts {
+		n += len(tx.parts[i].full) + 1
+	}
+	return n
+}
+
+// commit submits every part and waits for all results.
+func (tx *transaction) commit(ctx context.Context, c *Connection) error {
+	entries := tx.entries()
+	results := make(chan error, entries)
+	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
+	c.work.Go(func() {
+		for i := range tx.parts {
+			tx.parts[i].submit(func(err error) { results <- err })
+		}
+		c.relocations.committing.Add(-1)
+	})
+	var failure error
+	for range entries {
+		select {
+		case err := <-results:
+			failure = cmp.Or(err, failure)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return failure
+}
+
+// Rollback drops the transaction's publishes. The deliveries that the transaction settled become
+// unacked again.
+func (ch *Channel) Rollback() error {
+	if ch.mode.Load() != modeTx {
+		return amqp.PreconditionFailed("channel is not transactional")
+	}
+	settled := ch.tx.settled
+	ch.dropTransaction()
+	ch.tx = new(transaction)
+	for _, s := range settled {
+		ch.unacked.restore(s.tag, s.delivery)
+		from := s.delivery.channelQueue
+		ch.conn.timeouts.Watch(from.timeout(from.queue)) // The checks may have ended meanwhile.
+	}
+	return nil
+}

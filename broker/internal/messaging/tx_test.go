@@ -1,0 +1,75 @@
+package messaging
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/group/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/group/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// recordingGroup records the submissions that it receives.
+type recordingGroup struct {
+	Group
+	taken []*gateway.Submission
+}
+
+func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.taken, s) }
+
+// Every transaction asks for a confirm. A transaction with acks is retried until a leader accepts
+// it. It has no timeout, because after a timeout the acked messages would be delivered again.
+func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
+	g := &recordingGroup{}
+	c := &Connection{service: newTestService(nil, g)}
+	c.outbox.init()
+	b := c.groupBuffer(1)
+	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
+	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
+		p.buffer = b
+		p.submit(func(error) {})
+	}
+	if len(g.taken) != 2 || g.taken[0].NoTimeout || !g.taken[1].NoTimeout || !g.taken[0].WantsConfirm || !g.taken[1].WantsConfirm {
+		t.Errorf("submitted %+v, want two with WantsConfirm and only the second with NoTimeout", g.taken)
+	}
+}
+
+// Regression test: only bodies were counted, so 60,000 empty messages for 3,000 queues exhausted a
+// broker's memory.
+func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
+	s := newTestService(nil, nil)
+	s.held.limit = 1 << 40
+	c := &Connection{service: s}
+	ch, tx := &Channel{conn: c}, &transaction{}
+	r := &route{targets: []target{{buffer: &groupBuffer{conn: c}, queues: make([]entry.QueueID, 3000)}}}
+	for n := range 60_000 {
+		if err := tx.publish(ch, r, false, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
+			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
+				t.Errorf("after %d messages got %v, want error 406 after at least 1000", n, err)
+			}
+			return
+		}
+	}
+	t.Error("the transaction never reached its size limit")
+}
+
+// The gateway renews the delays of a marked submission, so a late commit makes no message late.
+func TestATransactionMarksItsDelayedPublishes(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Hour} {
+		g := &recordingGroup{}
+		c := &Connection{service: newTestService(nil, g)}
+		c.service.held.limit = 1 << 30
+		c.outbox.init()
+		tx, r := &transaction{}, &route{targets: []target{{buffer: c.groupBuffer(1), queues: []entry.QueueID{1}}}}
+		for _, o := range []queueargs.PublishOptions{{Delay: queue.Delay{For: delay}}, {}} {
+			if err := tx.publish(&Channel{conn: c}, r, false, &o, []byte{0, 0}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if tx.parts[0].submit(func(error) {}); g.taken[0].Delays != (delay > 0) {
+			t.Errorf("with a delay of %v, Delays is %v", delay, g.taken[0].Delays)
+		}
+	}
+}

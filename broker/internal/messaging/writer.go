@@ -1,0 +1,340 @@
+package messaging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+const (
+	// writeBytes is how many bytes are collected for one write to the socket.
+	writeBytes = 64 << 10
+	// maxPooledWrite is the largest capacity of a buffer that goes back to the pool.
+	maxPooledWrite = 256 << 10
+)
+
+var writeBuffers = sync.Pool{New: func() any {
+	b := make([]byte, 0, writeBytes+largeBody)
+	return &b
+}}
+
+// writer is the second goroutine of a connection: it lets the protocol encode the deliveries in the
+// outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
+// the groups' goroutines never have to read them.
+type writer struct {
+	conn    *Connection
+	bodies  Bodies
+	slot    slots.Slot
+	buffer  []byte    // output that is not written yet
+	encoded []encoded // the deliveries that are in the buffer
+	large   loadedBody
+
+	credited []*consumer // consumers that have not yet received credit for their written deliveries
+
+	// epoch is the pause detector's epoch when the writer last checked. A delivery of an earlier epoch
+	// may be stale: the leader may have reassigned its message while this process was paused. The slice
+	// "stale" lists the deliveries that are held back for that reason (see stale.go).
+	epoch uint32
+	stale []delivery
+
+	tally *tally // counts for the current batch
+	now   int64  // when the current batch was taken, in Unix nanoseconds
+}
+
+// encoded is a delivery whose bytes are buffer[from:to]. The range is empty for a large delivery,
+// which is partly written already.
+type encoded struct {
+	delivery *delivery
+	tag      uint64
+	from, to int
+}
+
+// newWriter creates a connection's writer. When ctx ends, the writer stops waiting for other
+// brokers.
+func newWriter(ctx context.Context, c *Connection) *writer {
+	w := &writer{conn: c, slot: slots.Slot{Of: c.service.slots}}
+	w.bodies = c.service.config.Bodies(ctx, &w.slot)
+	return w
+}
+
+// run writes until the outbox ends or the socket fails.
+func (w *writer) run() {
+	defer w.conn.writing.Done()
+	var out outgoing
+	for {
+		var ok bool
+		if out, ok = w.conn.outbox.take(out); !ok {
+			return
+		}
+		w.slot.Begin()
+		err := w.write(&out)
+		w.slot.End()
+		if err != nil {
+			// The client is gone, but the requests that it sent before still count.
+			w.conn.GiveUp(fmt.Errorf("write: %w", err))
+			for ok { // Drop the remaining output, so that the reader doesn't wait for it.
+				out, ok = w.conn.outbox.take(out)
+			}
+			return
+		}
+	}
+}
+
+// write writes one batch from the outbox and gives credit for its deliveries.
+func (w *writer) write(out *outgoing) error {
+	pooled := writeBuffers.Get().(*[]byte)
+	w.buffer, w.tally = (*pooled)[:0], &out.tally
+	if len(out.deliveries) > 0 || len(w.stale) > 0 {
+		w.now = time.Now().UnixNano()
+	}
+	w.epoch = w.conn.service.config.Pause.Epoch()
+	var err error
+	if out.recheckStale {
+		err = w.writeStale()
+	}
+	w.bodies.Expect(out)
+	if err == nil {
+		err = w.writeSegments(out)
+	}
+	if err == nil {
+		err = w.flush()
+	}
+	if cap(w.buffer) <= maxPooledWrite {
+		*pooled = w.buffer[:0]
+		writeBuffers.Put(pooled)
+	}
+	w.buffer = nil
+	if len(out.deliveries) > 0 {
+		w.bodies.Release()
+	}
+	w.freeBody()
+	if cap(w.encoded) > idleDeliveries {
+		w.encoded = nil
+	}
+	w.credit()
+	return err
+}
+
+// writeSegments appends control bytes and deliveries in their order, and writes the
+// buffer whenever it is full.
+func (w *writer) writeSegments(out *outgoing) error {
+	control, deliveries := out.control, out.deliveries
+	for _, s := range out.segments {
+		for control := control[:s.control]; len(control) > 0; {
+			n := min(len(control), writeBytes)
+			w.buffer = append(w.buffer, control[:n]...)
+			control = control[n:]
+			if err := w.flushFull(); err != nil {
+				return err
+			}
+		}
+		for i := range deliveries[:s.deliveries] {
+			if err := w.encode(&deliveries[i]); err != nil {
+				return err
+			}
+			if err := w.flushFull(); err != nil {
+				return err
+			}
+		}
+		control, deliveries = control[s.control:], deliveries[s.deliveries:]
+	}
+	return nil
+}
+
+// encode appends a delivery with its content. It skips deliveries to closed
+// channels, because the groups requeue those messages. It holds back stale deliveries.
+func (w *writer) encode(d *delivery) error {
+	to := d.to
+	channel := to.channel
+	if !channel.IsOpen() || w.conn.state.Load() != Running {
+		return nil
+	}
+	if d.isEnd {
+		w.encodeEnd(d)
+		return nil
+	}
+	if (d.epoch != w.epoch || to.stale > 0) && !w.stillOwned(d) {
+		return nil
+	}
+	if d.ref.Size >= largeBody {
+		if err := w.flush(); err != nil { // Flush first: reserveBody may block for a long time.
+			return err
+		}
+		if err := w.reserveBody(int(d.ref.Size)); err != nil {
+			return err
+		}
+		if !channel.IsOpen() || w.conn.state.Load() != Running {
+			return nil
+		}
+	}
+	content, err := w.content(d)
+	switch {
+	case err != nil && !channel.IsOpen():
+		return nil // The channel closed while the body was fetched from another broker.
+	case err != nil:
+		return w.unreadable(d, err)
+	}
+	if len(content.Body) >= largeBody {
+		// A large body is written immediately and can't be held back later, so check one last time
+		// whether the delivery is stale. The buffer is empty, so flush only reads the epoch.
+		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
+			return err
+		}
+	}
+	e := encoded{delivery: d, from: len(w.buffer)}
+	if to.noAck {
+		e.tag = channel.unacked.skip()
+	} else {
+		e.tag = channel.unacked.add(to.channelQueue, d.message, w.now)
+	}
+	if d.deliveries > 0 || d.acquired > 0 {
+		content.Properties = d.withCounts(content.Properties)
+	}
+	next := Delivery{
+		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
+		Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Size: len(content.Body),
+	}
+	if next.Size < largeBody {
+		next.Body = content.Body
+	}
+	if w.buffer = channel.sink.AppendDelivery(w.buffer, next); next.Size >= largeBody {
+		if err := w.appendLargeBody(d, content.Body); err != nil {
+			return err
+		}
+		e.from = len(w.buffer)
+	}
+	e.to = len(w.buffer)
+	w.encoded = append(w.encoded, e)
+	return nil
+}
+
+// content reads a delivery's content, which is valid until the next call.
+func (w *writer) content(d *delivery) (entry.Content, error) {
+	if d.to.identities != nil {
+		return w.identifiedContent(d)
+	}
+	return w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
+}
+
+// unreadable handles a message whose body can't be read. If its queue was deleted meanwhile, the
+// message is skipped. If the queue still exists, this broker's disk is damaged. In that case the
+// writer logs the error, reports it to the client and closes the connection, so that the message
+// is requeued.
+func (w *writer) unreadable(d *delivery, err error) error {
+	if !errors.Is(err, log.ErrNotFound) && d.to.channelQueue.buffer.id < entry.Volatile {
+		q := d.to.queue
+		w.conn.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
+		w.conn.Fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
+		return nil
+	}
+	if d.to.get {
+		w.answerGetEmpty(d.to)
+		return nil
+	}
+	w.conn.log.Debug("message was deleted before it was sent", "queue", d.to.queue.Name, "message", d.message)
+	w.skip(d.to)
+	return nil
+}
+
+// answerGetEmpty answers a Get whose message can't be delivered.
+func (w *writer) answerGetEmpty(to *consumer) {
+	w.buffer = to.channel.sink.AppendEmpty(w.buffer)
+}
+
+// skip gives credit back for a delivery that is not written, so that the group can deliver another
+// message.
+func (w *writer) skip(to *consumer) {
+	w.addCredit(to)
+	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
+		w.conn.outbox.mu.Lock()
+		channel.sharedPrefetch.settled(1, &w.conn.outbox)
+		w.conn.outbox.mu.Unlock()
+	}
+}
+
+// flushFull writes the buffer when it is full enough for one write.
+func (w *writer) flushFull() error {
+	if len(w.buffer) < writeBytes {
+		return nil
+	}
+	return w.flush()
+}
+
+// flush writes the buffer, without the deliveries that have become stale since they were encoded.
+// The body that Bodies.Content returned most recently may be freed during the write: see
+// writer_large.go.
+func (w *writer) flush() error {
+	if epoch := w.conn.service.config.Pause.Epoch(); epoch != w.epoch {
+		w.epoch = epoch
+		w.removeStale()
+	}
+	if len(w.buffer) > 0 {
+		if err := w.writeBuffer(); err != nil {
+			return err
+		}
+		w.buffer = w.buffer[:0]
+	}
+	for i := range w.encoded {
+		w.written(&w.encoded[i])
+	}
+	clear(w.encoded)
+	w.encoded = w.encoded[:0]
+	return nil
+}
+
+// written counts a delivery that was written to the socket, and settles it if it needs no ack.
+func (w *writer) written(e *encoded) {
+	d, to := e.delivery, e.delivery.to
+	if d.isEnd {
+		return
+	}
+	counts := w.tally.of(to.channel)
+	if d.redelivered {
+		counts.Redeliver++
+		w.conn.service.noteRedelivery(d)
+	}
+	switch {
+	case to.get:
+		if to.written != nil {
+			to.written()
+		}
+		to.channel.conn.timeouts.Watch(to.timeout())
+		return
+	case to.noAck:
+		to.unsettled = entry.AppendID(to.unsettled, d.message)
+		counts.DeliverNoAck++
+	default:
+		counts.Deliver++
+	}
+	w.addCredit(to)
+}
+
+// addCredit notes that one delivery of a consumer no longer waits for the socket.
+func (w *writer) addCredit(to *consumer) {
+	if to.uncredited++; !to.listed {
+		to.listed = true
+		w.credited = append(w.credited, to)
+	}
+}
+
+// credit reports written deliveries to the groups. For a consumer with acks, it defers the report
+// until the unreported deliveries reach a quarter of maxUnwritten. For a no-ack consumer it reports
+// at once, because the report settles the messages.
+func (w *writer) credit() {
+	for i, to := range w.credited {
+		w.credited[i] = nil
+		to.listed = false
+		if to.noAck || to.uncredited >= to.maxUnwritten/4 {
+			to.channelQueue.buffer.group.Credit(to.id, to.uncredited, to.unsettled)
+			to.uncredited, to.unsettled = 0, nil
+		}
+	}
+	w.credited = w.credited[:0]
+}
