@@ -66,7 +66,7 @@ Examples:
 			&cli.StringSliceFlag{Name: "arg", Usage: "consumer argument `NAME=TEXT` or NAME:=JSON, repeatable"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print no summary"},
 		})...),
-		Action: consume,
+		Action: cmdline.WithArgument("a queue", consume),
 	}
 }
 
@@ -86,12 +86,8 @@ type consumer struct {
 	lastAt   time.Time // when the last message came
 }
 
-func consume(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "a queue")
-	if err != nil {
-		return err
-	}
-	k := &consumer{queue: args[0], count: int64(c.Int("count")), follow: c.Bool("follow"), timeout: c.Duration("timeout")}
+func consume(c *cli.Context, queue string) (err error) {
+	k := &consumer{queue: queue, count: int64(c.Int("count")), follow: c.Bool("follow"), timeout: c.Duration("timeout")}
 	if c.IsSet("count") && k.count < 1 {
 		return exit.Usagef("--count %d: must be at least 1", k.count)
 	}

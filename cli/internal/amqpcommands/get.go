@@ -28,16 +28,12 @@ Examples:
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "at most `N` messages"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "don't report how many messages are left, or that the queue is empty"},
 		})...),
-		Action: get,
+		Action: cmdline.WithArgument("a queue", get),
 	}
 }
 
-func get(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "a queue")
-	if err != nil {
-		return err
-	}
-	queue, count := args[0], c.Int("count")
+func get(c *cli.Context, queue string) error {
+	count := c.Int("count")
 	if count < 1 {
 		return exit.Usagef("--count %d: must be at least 1", count)
 	}

@@ -45,7 +45,7 @@ func DeclareCommand() *cli.Command {
 				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create the queue; exit with code 4 if it is missing"},
 			),
-			Action: declareQueue,
+			Action: cmdline.WithArgument("a queue's name", declareQueue),
 		}, {
 			Name: "exchange", Usage: "create an exchange, or check that it has these properties", ArgsUsage: "NAME",
 			Description: `Examples:
@@ -59,16 +59,12 @@ func DeclareCommand() *cli.Command {
 				&cli.BoolFlag{Name: "internal", Usage: "the exchange gets messages only through bindings, not from publishers"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create the exchange; exit with code 4 if it is missing"},
 			),
-			Action: declareExchange,
+			Action: cmdline.WithArgument("an exchange's name", declareExchange),
 		}},
 	}
 }
 
-func declareQueue(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "a queue's name")
-	if err != nil {
-		return err
-	}
+func declareQueue(c *cli.Context, name string) error {
 	table, err := argflags.Queue.Read(c)
 	if err != nil {
 		return err
@@ -78,15 +74,15 @@ func declareQueue(c *cli.Context) error {
 		if c.Bool("passive") {
 			declare = s.QueueDeclarePassive
 		}
-		q, err := declare(args[0], !c.Bool("transient"), c.Bool("auto-delete"), false, false, table)
+		q, err := declare(name, !c.Bool("transient"), c.Bool("auto-delete"), false, false, table)
 		if err != nil {
-			return withPolicyHint(err, args[0], table)
+			return withPolicyHint(err, name, table)
 		}
-		if args[0] == "" && !c.Bool("json") { // Print the name that the broker generated.
+		if name == "" && !c.Bool("json") { // Print the name that the broker generated.
 			_, err := fmt.Fprintln(ui.Escaping(c.App.Writer), q.Name)
 			return err
 		}
-		ui.WarnOfBlanks(c, args[0])
+		ui.WarnOfBlanks(c, name)
 		return ui.Report(c, queueResult{q.Name, s.vhost, q.Messages, q.Consumers},
 			"queue %q: %s, %s", q.Name, ui.Plural(q.Messages, "message"), ui.Plural(q.Consumers, "consumer"))
 	})
@@ -105,11 +101,7 @@ func withPolicyHint(err error, queue string, wanted amqp.Table) error {
 	return err
 }
 
-func declareExchange(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "an exchange's name")
-	if err != nil {
-		return err
-	}
+func declareExchange(c *cli.Context, name string) error {
 	table, err := argflags.Exchange.Read(c)
 	if err != nil {
 		return err
@@ -120,11 +112,11 @@ func declareExchange(c *cli.Context) error {
 			declare = s.ExchangeDeclarePassive
 		}
 		kind := c.String("type")
-		if err := declare(args[0], kind, !c.Bool("transient"), c.Bool("auto-delete"), c.Bool("internal"), false, table); err != nil {
+		if err := declare(name, kind, !c.Bool("transient"), c.Bool("auto-delete"), c.Bool("internal"), false, table); err != nil {
 			return err
 		}
-		ui.WarnOfBlanks(c, args[0])
-		return ui.Report(c, exchangeResult{args[0], s.vhost, kind}, "exchange %q (%s)", args[0], kind)
+		ui.WarnOfBlanks(c, name)
+		return ui.Report(c, exchangeResult{name, s.vhost, kind}, "exchange %q (%s)", name, kind)
 	})
 }
 
@@ -207,19 +199,15 @@ func PurgeCommand() *cli.Command {
 Examples:
    mirrormq purge orders`,
 		Flags: amqpFlags(jsonFlag()),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a queue")
-			if err != nil {
-				return err
-			}
+		Action: cmdline.WithArgument("a queue", func(c *cli.Context, name string) error {
 			return withSession(c, func(s *session) error {
-				n, err := s.QueuePurge(args[0], false)
+				n, err := s.QueuePurge(name, false)
 				if err != nil {
 					return withListHint(err)
 				}
-				return ui.Report(c, dropResult{args[0], s.vhost, n}, "%s dropped from queue %q", ui.Plural(n, "message"), args[0])
+				return ui.Report(c, dropResult{name, s.vhost, n}, "%s dropped from queue %q", ui.Plural(n, "message"), name)
 			})
-		},
+		}),
 	}
 }
 
@@ -234,13 +222,13 @@ func DeleteCommand() *cli.Command {
 			Description: `Examples:
    mirrormq queue delete orders --if-empty --if-unused`,
 			Flags:  amqpFlags(unused, ifExists, &cli.BoolFlag{Name: "if-empty", Usage: "only if no message waits in it"}, jsonFlag()),
-			Action: deleteQueue,
+			Action: cmdline.WithArgument("a queue's name", deleteQueue),
 		}, {
 			Name: "exchange", Usage: "delete an exchange and its bindings", ArgsUsage: "NAME",
 			Description: `Examples:
    mirrormq exchange delete logs`,
 			Flags:  amqpFlags(unused, ifExists, jsonFlag()),
-			Action: deleteExchange,
+			Action: cmdline.WithArgument("an exchange's name", deleteExchange),
 		}},
 	}
 }
@@ -259,43 +247,35 @@ func exists(s *session, passive func(*amqp.Channel) error) error {
 	return ch.Close()
 }
 
-func deleteQueue(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "a queue's name")
-	if err != nil {
-		return err
-	}
+func deleteQueue(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
 		err := exists(s, func(ch *amqp.Channel) error {
-			_, err := ch.QueueDeclarePassive(args[0], false, false, false, false, nil)
+			_, err := ch.QueueDeclarePassive(name, false, false, false, false, nil)
 			return err
 		})
-		if gone, err := missing(c, err, dropResult{args[0], s.vhost, 0}); gone || err != nil {
+		if gone, err := missing(c, err, dropResult{name, s.vhost, 0}); gone || err != nil {
 			return err
 		}
-		n, err := s.QueueDelete(args[0], c.Bool("if-unused"), c.Bool("if-empty"), false)
+		n, err := s.QueueDelete(name, c.Bool("if-unused"), c.Bool("if-empty"), false)
 		if err != nil {
 			return err
 		}
-		return ui.Report(c, dropResult{args[0], s.vhost, n}, "queue %q deleted, with %s", args[0], ui.Plural(n, "message"))
+		return ui.Report(c, dropResult{name, s.vhost, n}, "queue %q deleted, with %s", name, ui.Plural(n, "message"))
 	})
 }
 
-func deleteExchange(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "an exchange's name")
-	if err != nil {
-		return err
-	}
+func deleteExchange(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
 		err := exists(s, func(ch *amqp.Channel) error {
-			return ch.ExchangeDeclarePassive(args[0], "direct", false, false, false, false, nil)
+			return ch.ExchangeDeclarePassive(name, "direct", false, false, false, false, nil)
 		})
-		if gone, err := missing(c, err, nameResult{args[0], s.vhost}); gone || err != nil {
+		if gone, err := missing(c, err, nameResult{name, s.vhost}); gone || err != nil {
 			return err
 		}
-		if err := s.ExchangeDelete(args[0], c.Bool("if-unused"), false); err != nil {
+		if err := s.ExchangeDelete(name, c.Bool("if-unused"), false); err != nil {
 			return err
 		}
-		return ui.Report(c, nameResult{args[0], s.vhost}, "exchange %q deleted", args[0])
+		return ui.Report(c, nameResult{name, s.vhost}, "exchange %q deleted", name)
 	})
 }
 

@@ -42,5 +42,10 @@ func PermissionPath(vhost, user string) string {
 	return "permissions/" + url.PathEscape(vhost) + "/" + url.PathEscape(user)
 }
 
+// QueuePath returns a queue's path below /api/.
+func QueuePath(vhost, name string) string {
+	return "queues/" + url.PathEscape(vhost) + "/" + url.PathEscape(name)
+}
+
 // VhostPath returns a vhost's path below /api/.
 func VhostPath(name string) string { return "vhosts/" + url.PathEscape(name) }

@@ -52,20 +52,17 @@ Examples:
 			&cli.StringFlag{Name: "queue", Usage: "back up only `QUEUE`, with its exchanges and bindings; --vhost defaults to /"},
 			&cli.BoolFlag{Name: "check", Usage: "verify FILE, without contacting a broker"},
 		),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a file, or - for standard output")
+		Action: cmdline.WithArgument("a file, or - for standard output", func(c *cli.Context, path string) error {
 			switch {
-			case err != nil:
-				return err
 			case c.Bool("check"):
-				return checkBackup(c, args[0])
-			case args[0] == "-" && c.Bool("json"):
+				return checkBackup(c, path)
+			case path == "-" && c.Bool("json"):
 				return exit.Usagef("--json: the backup already goes to standard output")
-			case args[0] == "-" && ui.IsTerminal(c.App.Writer):
+			case path == "-" && ui.IsTerminal(c.App.Writer):
 				return exit.Usagef("a backup can't be written to a terminal: name a file")
 			}
-			return makeBackup(c, args[0])
-		},
+			return makeBackup(c, path)
+		}),
 	}
 }
 

@@ -59,7 +59,7 @@ Examples:
 				vhost("put all queues, exchanges, bindings, policies and parameters of the file into `VHOST`"),
 				&cli.BoolFlag{Name: "skip-unsupported", Usage: "leave out what MirrorMQ does not support, and import the rest"},
 			), importTimeout),
-			Action: importDefinitions,
+			Action: cmdline.WithArgument("a file, or - for standard input", importDefinitions),
 		}},
 	}
 }
@@ -100,12 +100,8 @@ func exportDefinitions(c *cli.Context) error {
 	})
 }
 
-func importDefinitions(c *cli.Context) error {
-	args, err := cmdline.Positional(c, "a file, or - for standard input")
-	if err != nil {
-		return err
-	}
-	file, err := files.OpenInput(c, args[0])
+func importDefinitions(c *cli.Context, source string) error {
+	file, err := files.OpenInput(c, source)
 	if err != nil {
 		return err
 	}
@@ -134,7 +130,7 @@ func importDefinitions(c *cli.Context) error {
 	})
 	var f *exit.Error
 	if errors.As(err, &f) && f.Code == exit.Usage {
-		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%s: %w", args[0], f.Err)
+		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%s: %w", source, f.Err)
 	}
 	if err != nil {
 		return withoutVhost(c, err)

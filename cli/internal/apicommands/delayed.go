@@ -35,7 +35,9 @@ func DelayedCommand() *cli.Command {
 				&cli.StringSliceFlag{Name: "id", Usage: "the message with this `ID` from the list; can be repeated"},
 				&cli.BoolFlag{Name: "all", Usage: "all delayed messages of the queue"},
 			),
-			Action: func(c *cli.Context) error { return endDelays(c, verb, done) },
+			Action: cmdline.WithArgument("a queue", func(c *cli.Context, queue string) error {
+				return endDelays(c, queue, verb, done)
+			}),
 		}
 	}
 	return &cli.Command{Name: "delayed", Usage: "manage delayed messages: list, cancel, release", Subcommands: []*cli.Command{
@@ -43,30 +45,18 @@ func DelayedCommand() *cli.Command {
 			Name: "list", Usage: "list the messages that wait for their time or for a retry", ArgsUsage: "QUEUE",
 			Description: "Examples:\n   mirrormq delayed list reminders\n   mirrormq delayed list reminders --match order-17 --json",
 			Flags:       flags(&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 50, Usage: "at most `N` messages"}),
-			Action:      listDelayed,
+			Action:      cmdline.WithArgument("a queue", listDelayed),
 		},
 		ending("cancel", "cancelled", "delete delayed messages"), ending("release", "released", "make delayed messages ready now"),
 	}}
-}
-
-// delayedPath returns the API's path for the delayed messages of the command's queue.
-func delayedPath(c *cli.Context) (string, error) {
-	args, err := cmdline.Positional(c, "a queue")
-	if err != nil {
-		return "", err
-	}
-	return "queues/" + url.PathEscape(c.String("vhost")) + "/" + url.PathEscape(args[0]) + "/delayed", nil
 }
 
 func noSuchQueue(c *cli.Context, err error) error {
 	return exit.IfNotFound(err, delayedHint, "there is no queue %q in vhost %q", c.Args().First(), c.String("vhost"))
 }
 
-func listDelayed(c *cli.Context) error {
-	path, err := delayedPath(c)
-	if err != nil {
-		return err
-	}
+func listDelayed(c *cli.Context, queue string) error {
+	path := api.QueuePath(c.String("vhost"), queue) + "/delayed?"
 	count, list, next := c.Int("count"), []apitypes.BrowsedMessage{}, new(string)
 	if count < 1 {
 		return exit.Usagef("--count %d: must be at least 1", count)
@@ -74,7 +64,7 @@ func listDelayed(c *cli.Context) error {
 	for next != nil && len(list) < count {
 		var page apitypes.Browsed
 		query := url.Values{"match": {c.String("match")}, "after": {*next}, "count": {strconv.Itoa(min(count-len(list), 1000))}}
-		if err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Get(ctx, path+"?"+query.Encode(), &page) }); err != nil {
+		if err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Get(ctx, path+query.Encode(), &page) }); err != nil {
 			return noSuchQueue(c, err)
 		}
 		list, next = append(list, page.Messages...), page.Next
@@ -100,11 +90,8 @@ func listDelayed(c *cli.Context) error {
 }
 
 // endDelays cancels or releases messages, with one request for each batch.
-func endDelays(c *cli.Context, verb, done string) error {
-	path, err := delayedPath(c)
-	if err != nil {
-		return err
-	}
+func endDelays(c *cli.Context, queue, verb, done string) error {
+	path := api.QueuePath(c.String("vhost"), queue) + "/delayed/" + verb
 	request := apitypes.DelayedRequest{IDs: c.StringSlice("id"), Match: c.String("match"), All: c.Bool("all")}
 	if slices.Contains(request.IDs, "") {
 		return exit.Usagef("--id is empty: take an id from mirrormq delayed list")
@@ -115,7 +102,7 @@ func endDelays(c *cli.Context, verb, done string) error {
 	var total uint64
 	for more := true; more; {
 		var part apitypes.DelaysEnded
-		if err := askPatiently(c, time.Now(), http.MethodPost, path+"/"+verb, &request, &part); err != nil {
+		if err := askPatiently(c, time.Now(), http.MethodPost, path, &request, &part); err != nil {
 			if total > 0 {
 				ui.Say(c, "%s %s so far", ui.Plural(total, "message"), done)
 			}

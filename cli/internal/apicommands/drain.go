@@ -31,16 +31,12 @@ Examples:
    mirrormq drain b3
    mirrormq drain b3 --undo`,
 		Flags: api.WithDefaultTimeout(api.Flags(&cli.BoolFlag{Name: "undo", Usage: "give the broker its share again"}), changeTime),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a broker's name")
-			if err != nil {
-				return err
-			}
+		Action: cmdline.WithArgument("a broker's name", func(c *cli.Context, name string) error {
 			if c.Bool("undo") {
-				return undrain(c, args[0])
+				return undrain(c, name)
 			}
-			return drain(c, args[0])
-		},
+			return drain(c, name)
+		}),
 	}
 }
 

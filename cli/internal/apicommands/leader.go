@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -73,7 +72,7 @@ var errLeaderUnknown = errors.New("its leader can't be reached")
 
 func leaderNow(ctx context.Context, c *cli.Context, a *api.Client, queue string) (*leaderResult, error) {
 	var q apitypes.Queue
-	err := a.Get(ctx, "queues/"+url.PathEscape(c.String("vhost"))+"/"+url.PathEscape(queue), &q)
+	err := a.Get(ctx, api.QueuePath(c.String("vhost"), queue), &q)
 	switch {
 	case exit.IsNotFound(err):
 		return nil, exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(queue, c.String("vhost")), "see mirrormq queues"), "there is no queue %q in vhost %q", queue, c.String("vhost"))

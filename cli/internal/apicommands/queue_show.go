@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,7 +42,7 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 	}
 	vhost := cmp.Or(c.String("vhost"), "/")
 	var raw json.RawMessage
-	if err := a.Get(ctx, "queues/"+url.PathEscape(vhost)+"/"+url.PathEscape(name), &raw); err != nil {
+	if err := a.Get(ctx, api.QueuePath(vhost, name), &raw); err != nil {
 		hint := cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq queue list")
 		return exit.IfNotFound(err, hint, "there is no queue %q in vhost %q", name, vhost)
 	}

@@ -30,14 +30,8 @@ other in-memory queues are lost with their broker.
 Examples:
    mirrormq remove b3
    mirrormq remove b3 --url admin:secret@10.0.0.7`,
-		Flags: api.WithDefaultTimeout(api.Flags(), changeTime),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a broker's name")
-			if err != nil {
-				return err
-			}
-			return remove(c, args[0])
-		},
+		Flags:  api.WithDefaultTimeout(api.Flags(), changeTime),
+		Action: cmdline.WithArgument("a broker's name", remove),
 	}
 }
 

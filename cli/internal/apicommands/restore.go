@@ -42,13 +42,7 @@ Examples:
 			&cli.StringFlag{Name: "queue", Usage: "restore only `QUEUE`, with its exchanges and bindings; --vhost defaults to /"},
 			&cli.BoolFlag{Name: "append", Usage: "append to queues that already hold messages"},
 		),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a file, or - for standard input")
-			if err != nil {
-				return err
-			}
-			return restore(c, args[0])
-		},
+		Action: cmdline.WithArgument("a file, or - for standard input", restore),
 	}
 }
 

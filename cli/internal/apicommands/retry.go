@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -116,7 +115,7 @@ func checkRetryFlags(c *cli.Context) error {
 // retryInBatches moves the messages with one request for each batch. It is the fallback for a cluster
 // that can't run moves itself.
 func retryInBatches(c *cli.Context, queue string) error {
-	path := "queues/" + url.PathEscape(c.String("vhost")) + "/" + url.PathEscape(queue) + "/messages/"
+	path := api.QueuePath(c.String("vhost"), queue) + "/messages/"
 	if c.String("to") == "" {
 		path += "retry"
 	} else {

@@ -48,17 +48,13 @@ Examples:
 			&cli.DurationFlag{Name: "reconnect-delay", Value: 5 * time.Second, Usage: "wait `TIME` after a failure; 0 makes no further attempt"},
 			shovelWaitFlag(),
 		),
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a shovel's name")
-			if err != nil {
-				return err
-			}
+		Action: cmdline.WithArgument("a shovel's name", func(c *cli.Context, name string) error {
 			value, err := shovelValue(c) // This reads the passwords before --timeout starts.
 			if err != nil {
 				return err
 			}
-			return api.With(c, func(ctx context.Context, a *api.Client) error { return shovelAdd(ctx, c, a, args[0], value) })
-		},
+			return api.With(c, func(ctx context.Context, a *api.Client) error { return shovelAdd(ctx, c, a, name, value) })
+		}),
 	}
 }
 
@@ -173,7 +169,7 @@ func shovelAdd(ctx context.Context, c *cli.Context, a *api.Client, name string, 
 // shovel that deletes itself, which may be gone before the command sees its status.
 func missingQueue(ctx context.Context, c *cli.Context, a *api.Client, flag string) apitypes.LinkEnd {
 	if name := c.String(flag + "-queue"); name != "" && !c.IsSet(flag) && c.IsSet("delete-after") {
-		if there, err := a.Has(ctx, "queues/"+url.PathEscape(c.String("vhost"))+"/"+url.PathEscape(name)); err == nil && !there {
+		if there, err := a.Has(ctx, api.QueuePath(c.String("vhost"), name)); err == nil && !there {
 			return apitypes.LinkEnd{Queue: name, Declared: true}
 		}
 	}

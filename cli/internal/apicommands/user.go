@@ -39,17 +39,11 @@ func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.Ac
 	}
 }
 
-// nameAction returns the action for a command that takes one argument. The action calls f with an
-// API client and that argument. The parameter `what` names the argument in the error that reports it
-// as missing.
+// nameAction is like cmdline.WithArgument, but also passes an API client to f.
 func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api.Client, name string) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		args, err := cmdline.Positional(c, what)
-		if err != nil {
-			return err
-		}
-		return api.With(c, func(ctx context.Context, a *api.Client) error { return f(ctx, c, a, args[0]) })
-	}
+	return cmdline.WithArgument(what, func(c *cli.Context, name string) error {
+		return api.With(c, func(ctx context.Context, a *api.Client) error { return f(ctx, c, a, name) })
+	})
 }
 
 // noSuchUser rewords a not-found error to name the user.

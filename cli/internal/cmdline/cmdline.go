@@ -168,6 +168,18 @@ func Positional(c *cli.Context, names ...string) ([]string, error) {
 	return args, nil
 }
 
+// WithArgument returns the action of a command that takes exactly one argument. The parameter `what`
+// names the argument in the error that reports it as missing.
+func WithArgument(what string, do func(c *cli.Context, argument string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		args, err := Positional(c, what)
+		if err != nil {
+			return err
+		}
+		return do(c, args[0])
+	}
+}
+
 // OneOf checks that a flag has one of the allowed values.
 func OneOf(flag, value string, allowed ...string) error {
 	if slices.Contains(allowed, value) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -57,7 +56,7 @@ func OfCluster(c *cli.Context) *Cause {
 func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
 	return ask(c.Context, brokerurl.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
 		var q apitypes.Queue
-		if a.Get(ctx, "queues/"+url.PathEscape(vhost)+"/"+url.PathEscape(queue), &q) != nil || q.Delayed == 0 {
+		if a.Get(ctx, api.QueuePath(vhost, queue), &q) != nil || q.Delayed == 0 {
 			return nil, true
 		}
 		return &Cause{Text: ui.Plural(q.Delayed, "delayed message"), Hint: "see mirrormq delayed list"}, true
@@ -120,6 +119,6 @@ func queueRuns(ctx context.Context, c *cli.Context, a *api.Client) bool {
 		return false
 	}
 	var q apitypes.Queue
-	err := a.Get(ctx, "queues/"+url.PathEscape(brokerurl.VhostOf(c))+"/"+url.PathEscape(c.Args().First()), &q)
+	err := a.Get(ctx, api.QueuePath(brokerurl.VhostOf(c), c.Args().First()), &q)
 	return err == nil && q.Node != "" && q.State == "running"
 }

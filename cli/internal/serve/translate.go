@@ -37,14 +37,8 @@ writes no YAML and ends with exit code 2. To accept the weaker security, pass
 Examples:
    mirrormq translate /etc/rabbitmq/rabbitmq.conf > mirrormq.yaml
    mirrormq serve --check --config mirrormq.yaml`,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "allow-weaker", Usage: "translate even if the result is less secure"}},
-		Action: func(c *cli.Context) error {
-			args, err := cmdline.Positional(c, "a rabbitmq.conf, or - for standard input")
-			if err != nil {
-				return err
-			}
-			return translate(c, args[0])
-		},
+		Flags:  []cli.Flag{&cli.BoolFlag{Name: "allow-weaker", Usage: "translate even if the result is less secure"}},
+		Action: cmdline.WithArgument("a rabbitmq.conf, or - for standard input", translate),
 	}
 }
 
