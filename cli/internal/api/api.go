@@ -32,22 +32,15 @@ const DefaultTimeout = 10 * time.Second
 const MaxAnswer = 256 << 20
 
 // Flags are the flags of every command that uses the HTTP API.
-func Flags(more ...cli.Flag) []cli.Flag {
+func Flags(more ...cli.Flag) []cli.Flag { return SlowFlags(DefaultTimeout, more...) }
+
+// SlowFlags is like Flags, but gives --timeout another default.
+func SlowFlags(timeout time.Duration, more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		brokerurl.URLFlag(), brokerurl.APIFlag(),
-		&cli.DurationFlag{Name: "timeout", Value: DefaultTimeout, Usage: "give up after `TIME`"},
+		&cli.DurationFlag{Name: "timeout", Value: timeout, Usage: "give up after `TIME`"},
 		&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"},
 	}, more...)
-}
-
-// WithDefaultTimeout changes the default of the --timeout flag.
-func WithDefaultTimeout(flags []cli.Flag, timeout time.Duration) []cli.Flag {
-	for _, f := range flags {
-		if d, is := f.(*cli.DurationFlag); is && d.Name == "timeout" {
-			d.Value = timeout
-		}
-	}
-	return flags
 }
 
 // Client is the HTTP API of one broker.
@@ -63,6 +56,11 @@ type Client struct {
 // With calls fn with a client for the first of the command's brokers that answers.
 func With(c *cli.Context, fn func(context.Context, *Client) error) error {
 	return WithTimeout(c, c.Duration("timeout"), fn)
+}
+
+// Call sends one request to the first of the command's brokers that answers. See Client.Do.
+func Call(c *cli.Context, method, path string, body, v any) error {
+	return With(c, func(ctx context.Context, a *Client) error { return a.Do(ctx, method, path, body, v) })
 }
 
 // WithTimeout is like With, but uses the given timeout instead of --timeout.

@@ -68,7 +68,7 @@ Examples:
 
 // streamFlags returns the flags of streaming commands, whose --timeout is an idle timeout.
 func streamFlags(more ...cli.Flag) []cli.Flag {
-	flags := api.WithDefaultTimeout(api.Flags(more...), streamSilence)
+	flags := api.SlowFlags(streamSilence, more...)
 	for _, f := range flags {
 		if d, is := f.(*cli.DurationFlag); is {
 			d.Usage = "give up when no data is transferred for `TIME`"

@@ -55,10 +55,10 @@ Examples:
    mirrormq definitions import rabbitmq.json
    mirrormq definitions import --skip-unsupported rabbitmq.json
    mirrormq definitions import --vhost test shop.json`,
-			Flags: api.WithDefaultTimeout(api.Flags(
+			Flags: api.SlowFlags(importTimeout,
 				vhost("put all queues, exchanges, bindings, policies and parameters of the file into `VHOST`"),
 				&cli.BoolFlag{Name: "skip-unsupported", Usage: "leave out what MirrorMQ does not support, and import the rest"},
-			), importTimeout),
+			),
 			Action: cmdline.WithArgument("a file, or - for standard input", importDefinitions),
 		}},
 	}
@@ -101,12 +101,7 @@ func exportDefinitions(c *cli.Context) error {
 }
 
 func importDefinitions(c *cli.Context, source string) error {
-	file, err := files.OpenInput(c, source)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = file.Close() }()
-	text, err := files.Await(c.Context, func() ([]byte, error) { return io.ReadAll(file) })
+	text, err := files.ReadInput(c, source, io.ReadAll)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package apicommands
 
 import (
-	"context"
 	"net/http"
 	"net/url"
 	"slices"
@@ -22,10 +21,10 @@ const delayedHint = "see mirrormq queue list; the broker must run release 0.4.0 
 // DelayedCommand returns the command "delayed".
 func DelayedCommand() *cli.Command {
 	flags := func(more ...cli.Flag) []cli.Flag {
-		return api.WithDefaultTimeout(api.Flags(append(more,
+		return api.SlowFlags(changeTime, append(more,
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
 			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, header values, text properties, routing key or exchange"},
-		)...), changeTime)
+		)...)
 	}
 	ending := func(verb, done, usage string) *cli.Command {
 		return &cli.Command{
@@ -64,7 +63,7 @@ func listDelayed(c *cli.Context, queue string) error {
 	for next != nil && len(list) < count {
 		var page apitypes.Browsed
 		query := url.Values{"match": {c.String("match")}, "after": {*next}, "count": {strconv.Itoa(min(count-len(list), 1000))}}
-		if err := api.With(c, func(ctx context.Context, a *api.Client) error { return a.Get(ctx, path+query.Encode(), &page) }); err != nil {
+		if err := api.Call(c, http.MethodGet, path+query.Encode(), nil, &page); err != nil {
 			return noSuchQueue(c, err)
 		}
 		list, next = append(list, page.Messages...), page.Next

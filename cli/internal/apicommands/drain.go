@@ -30,7 +30,7 @@ Exclusive and other in-memory queues stay on their broker.
 Examples:
    mirrormq drain b3
    mirrormq drain b3 --undo`,
-		Flags: api.WithDefaultTimeout(api.Flags(&cli.BoolFlag{Name: "undo", Usage: "give the broker its share again"}), changeTime),
+		Flags: api.SlowFlags(changeTime, &cli.BoolFlag{Name: "undo", Usage: "give the broker its share again"}),
 		Action: cmdline.WithArgument("a broker's name", func(c *cli.Context, name string) error {
 			if c.Bool("undo") {
 				return undrain(c, name)

@@ -38,7 +38,7 @@ Examples:
 func MigrateCommand() *cli.Command {
 	return &cli.Command{
 		Name: "migrate", Usage: "bring definitions and messages from a running RabbitMQ", Description: migrateHelp,
-		Flags: api.WithDefaultTimeout(api.Flags(
+		Flags: api.SlowFlags(lookTime,
 			&cli.StringFlag{Name: "from", Usage: "the old broker's AMQP `URL`, or a comma-separated list of its nodes"},
 			&cli.StringFlag{Name: "from-api", Usage: "the `URL` of the old broker's management API (one for each node, with commas), or none; derived from --from by default"},
 			&cli.StringFlag{Name: "from-password-file", Usage: "read the password for --from and --from-api from `FILE`; - for standard input"},
@@ -58,7 +58,7 @@ func MigrateCommand() *cli.Command {
 			&cli.BoolFlag{Name: "cancel", Usage: "stop at once, and leave all messages where they are"},
 			&cli.BoolFlag{Name: "detach", Usage: "show the state once, and don't follow the migration"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation; without a terminal, a start that leaves something out needs this flag"},
-		), lookTime),
+		),
 		Action: migrate,
 	}
 }
@@ -163,10 +163,7 @@ func changeMigration(c *cli.Context, m *apitypes.Migration) error {
 		} else if flag == "finish" && c.Bool("force") {
 			path += "?force=true"
 		}
-		err := api.With(c, func(ctx context.Context, a *api.Client) error {
-			return a.Do(ctx, method, path, nil, &apitypes.Migration{})
-		})
-		if err != nil {
+		if err := api.Call(c, method, path, nil, &apitypes.Migration{}); err != nil {
 			f := exit.Classify(err)
 			if flag == "finish" && f.Code == exit.Refused && f.Hint == "" && m.Step != apitypes.StepMake {
 				f.Hint = "--drain requests the drain, and --finish --force leaves behind what remains"

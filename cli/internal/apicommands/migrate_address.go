@@ -50,7 +50,7 @@ func addPasswords(c *cli.Context, side string, urls []*url.URL) error {
 			return exit.Usagef("--%s needs --%s with a user's name, such as amqp://USER@HOST", fileFlag, side)
 		}
 		var err error
-		if given, err = readPasswordFile(c, fileFlag); err != nil {
+		if given, err = readPassword(c, fileFlag, c.String(fileFlag)); err != nil {
 			return err
 		}
 	}

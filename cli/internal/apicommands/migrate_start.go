@@ -2,7 +2,6 @@ package apicommands
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -69,12 +68,8 @@ func migrationSource(c *cli.Context) (*apitypes.MigrationSource, error) {
 }
 
 func readOldDefinitions(c *cli.Context) (json.RawMessage, error) {
-	file, err := files.OpenInput(c, c.String("definitions"))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = file.Close() }()
-	text, err := files.Await(c.Context, func() ([]byte, error) { return savedtext.Read(file, api.MaxAnswer) })
+	read := func(r io.Reader) ([]byte, error) { return savedtext.Read(r, api.MaxAnswer) }
+	text, err := files.ReadInput(c, c.String("definitions"), read)
 	if err != nil {
 		return nil, err
 	}
@@ -108,9 +103,7 @@ func isSameOldBroker(c *cli.Context, m *apitypes.Migration) bool {
 // look asks the cluster for its report on the old broker.
 func look(c *cli.Context, source *apitypes.MigrationSource) (*apitypes.MigrationReport, error) {
 	report := &apitypes.MigrationReport{}
-	err := api.With(c, func(ctx context.Context, a *api.Client) error {
-		return a.Do(ctx, http.MethodPost, "migration/look", source, report)
-	})
+	err := api.Call(c, http.MethodPost, "migration/look", source, report)
 	return report, exit.IfNotFound(err, "--to must name MirrorMQ 0.3.0 or later, and --from the old broker", "the destination can't run a migration")
 }
 
@@ -169,9 +162,7 @@ func startMigration(c *cli.Context, m *apitypes.Migration) error {
 	} else if isSameOldBroker(c, m) {
 		ui.Say(c, "The migration runs already, with the options of its start.")
 	}
-	return api.With(c, func(ctx context.Context, a *api.Client) error {
-		return a.Do(ctx, http.MethodPut, "migration", source, &apitypes.Migration{})
-	})
+	return api.Call(c, http.MethodPut, "migration", source, &apitypes.Migration{})
 }
 
 // isFinishedAlready reports whether m has done, or is just finishing, all that the flags ask for.

@@ -30,7 +30,7 @@ mirrormq status shows each group's brokers.
 Examples:
    mirrormq move group 2 b4 b5 b1
    mirrormq move group 2 --auto`,
-			Flags:  api.WithDefaultTimeout(api.Flags(&cli.BoolFlag{Name: "auto", Usage: "let the cluster choose the brokers again"}), changeTime),
+			Flags:  api.SlowFlags(changeTime, &cli.BoolFlag{Name: "auto", Usage: "let the cluster choose the brokers again"}),
 			Action: placeGroup,
 		}, {
 			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
@@ -41,7 +41,7 @@ shows each queue's group, and mirrormq status shows how many queues are moving.
 
 Example:
    mirrormq move queue orders 3`,
-			Flags:  api.WithDefaultTimeout(api.Flags(&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}), changeTime),
+			Flags:  api.SlowFlags(changeTime, &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}),
 			Action: relocateQueue,
 		}},
 	}

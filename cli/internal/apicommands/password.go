@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/urfave/cli/v2"
@@ -23,15 +24,20 @@ func passwordFlag() cli.Flag {
 // it prompts twice on the terminal.
 func newPassword(c *cli.Context, whose string) (string, error) {
 	if c.Bool("password-stdin") {
-		password, err := files.Await(c.Context, func() (string, error) { return files.ReadPassword("--password-stdin", c.App.Reader) })
-		files.WarnOfBlanks(c, "--password-stdin", password)
-		return password, err
+		return readPassword(c, "password-stdin", "-")
 	}
 	ask, err := asker(c)
 	if err != nil {
 		return "", err
 	}
 	return askTwice(whose, ask)
+}
+
+// readPassword reads a flag's password from a file, or from standard input if the path is "-".
+func readPassword(c *cli.Context, flag, path string) (string, error) {
+	password, err := files.ReadInput(c, path, func(r io.Reader) (string, error) { return files.ReadPassword("--"+flag, r) })
+	files.WarnOfBlanks(c, "--"+flag, password)
+	return password, err
 }
 
 // askTwice prompts for a new password and its confirmation. It allows three attempts.

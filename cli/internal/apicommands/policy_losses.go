@@ -1,7 +1,6 @@
 package apicommands
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 
@@ -29,9 +28,7 @@ func warnOfLosses(c *cli.Context, p *policy) (warned bool, _ error) {
 	if asked.Definition == nil {
 		asked.Definition = json.RawMessage("{}")
 	}
-	err := api.With(c, func(ctx context.Context, a *api.Client) error {
-		return a.Do(ctx, http.MethodPost, p.path()+"/losses", asked, &losses)
-	})
+	err := api.Call(c, http.MethodPost, p.path()+"/losses", asked, &losses)
 	if err != nil {
 		switch exit.Classify(err).Code {
 		case exit.Connect, exit.Interrupted:

@@ -30,7 +30,7 @@ other in-memory queues are lost with their broker.
 Examples:
    mirrormq remove b3
    mirrormq remove b3 --url admin:secret@10.0.0.7`,
-		Flags:  api.WithDefaultTimeout(api.Flags(), changeTime),
+		Flags:  api.SlowFlags(changeTime),
 		Action: cmdline.WithArgument("a broker's name", remove),
 	}
 }

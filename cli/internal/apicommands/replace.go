@@ -31,7 +31,7 @@ any other broker of the cluster.
 
 Examples:
    mirrormq replace b3 --url 10.0.0.7`,
-		Flags:  api.WithDefaultTimeout(api.Flags(), 30*time.Second), // The API responds within 20 seconds.
+		Flags:  api.SlowFlags(30 * time.Second), // The API responds within 20 seconds.
 		Action: nameAction("a broker's name", replace),
 	}
 }

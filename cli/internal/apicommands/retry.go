@@ -43,7 +43,7 @@ Examples:
    mirrormq retry orders.dead --to orders.check --detach
    mirrormq retry --list
    mirrormq retry orders.dead --stop`,
-		Flags: api.WithDefaultTimeout(api.Flags(
+		Flags: api.SlowFlags(changeTime,
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
 			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, ignoring case"},
 			&cli.StringFlag{Name: "to", Usage: "move the messages to this `QUEUE` of the same vhost"},
@@ -51,7 +51,7 @@ Examples:
 			&cli.BoolFlag{Name: "list", Usage: "list the running and recent moves of QUEUE, or of the whole vhost"},
 			&cli.BoolFlag{Name: "stop", Usage: "stop the running moves of QUEUE"},
 			&cli.StringFlag{Name: "name", Usage: "with --stop: stop only the move with this `NAME`"},
-		), changeTime),
+		),
 		Action: retry,
 	}
 }

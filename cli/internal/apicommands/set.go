@@ -26,7 +26,7 @@ the change is complete. Interrupting the command does not stop the change.
 
 Examples:
    mirrormq set copies 5`,
-				Flags: api.WithDefaultTimeout(api.Flags(), changeTime),
+				Flags: api.SlowFlags(changeTime),
 				Action: func(c *cli.Context) error {
 					return set(c, "copies", func(s *apitypes.ClusterSettings, n int) { s.Copies = n })
 				},
@@ -37,7 +37,7 @@ Examples:
 
 Examples:
    mirrormq set groups 6`,
-				Flags: api.WithDefaultTimeout(api.Flags(), changeTime),
+				Flags: api.SlowFlags(changeTime),
 				Action: func(c *cli.Context) error {
 					return set(c, "groups", func(s *apitypes.ClusterSettings, n int) { s.Groups = n })
 				},

@@ -13,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -120,7 +119,7 @@ func endURIs(c *cli.Context, flag string) (any, error) {
 		uris = strings.Split(c.String(flag), ",")
 	}
 	if fileFlag := flag + "-password-file"; c.IsSet(fileFlag) {
-		password, err := readPasswordFile(c, fileFlag)
+		password, err := readPassword(c, fileFlag, c.String(fileFlag))
 		if err != nil {
 			return nil, err
 		}
@@ -137,17 +136,6 @@ func endURIs(c *cli.Context, flag string) (any, error) {
 		return uris[0], nil
 	}
 	return uris, nil
-}
-
-func readPasswordFile(c *cli.Context, flag string) (string, error) {
-	file, err := files.OpenInput(c, c.String(flag))
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = file.Close() }()
-	password, err := files.Await(c.Context, func() (string, error) { return files.ReadPassword("--"+flag, file) })
-	files.WarnOfBlanks(c, "--"+flag, password)
-	return password, err
 }
 
 func shovelAdd(ctx context.Context, c *cli.Context, a *api.Client, name string, value map[string]any) error {

@@ -60,6 +60,17 @@ func OpenInput(c *cli.Context, path string) (io.ReadCloser, error) {
 	return file, err
 }
 
+// ReadInput passes the input of OpenInput to read, and returns the result. Like Await, it gives up
+// when the command is interrupted.
+func ReadInput[T any](c *cli.Context, path string, read func(io.Reader) (T, error)) (none T, _ error) {
+	file, err := OpenInput(c, path)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = file.Close() }()
+	return Await(c.Context, func() (T, error) { return read(file) })
+}
+
 // OpenNamed opens the file at path. Its error messages mention the flag that supplied the path.
 func OpenNamed(flag, path string) (*os.File, error) {
 	if path == "" {

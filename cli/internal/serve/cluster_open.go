@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/urfave/cli/v2"
@@ -51,10 +50,7 @@ func openCluster(c *cli.Context) error {
 	}
 	o := apitypes.Opening{Backbone: c.String("backbone"), Secret: secret, Copies: c.Int("copies"), Groups: c.Int("groups")}
 	var opened apitypes.Opening
-	err = api.With(c, func(ctx context.Context, a *api.Client) error {
-		return a.Do(ctx, http.MethodPost, "cluster/open", o, &opened)
-	})
-	if err != nil {
+	if err := api.Call(c, http.MethodPost, "cluster/open", o, &opened); err != nil {
 		return err
 	}
 	return ui.Report(c, opened, "others can join: mirrormq serve --join %s --cluster-secret-file %s", opened.Backbone, ui.ShellWord(c.String("cluster-secret-file")))
