@@ -2,7 +2,6 @@ package apicommands
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -133,14 +132,15 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backupfile.Summary, er
 			return refusedBackup(a, answer, text)
 		}
 		out := bufio.NewWriterSize(w, 256<<10)
-		failed := &failingWriter{w: out}
-		summary, err = summarize(c, io.TeeReader(&activityReader{r: answer.Body, touch: moved}, failed))
+		summary, err = summarize(c, io.TeeReader(&activityReader{r: answer.Body, touch: moved}, out))
+		// io.TeeReader reports a write error as a read error. A bufio.Writer repeats its first error.
+		if _, writing := out.Write(nil); writing != nil {
+			return writing
+		}
 		if err == nil {
 			err = out.Flush()
 		}
 		switch {
-		case failed.err != nil:
-			return failed.err
 		case errors.Is(err, backupfile.ErrBroken):
 			return exit.Errorf(exit.Failure, "", "%s: %w", a.Host(), err)
 		case err != nil:
@@ -174,18 +174,6 @@ func summarize(c *cli.Context, r io.Reader) (*backupfile.Summary, error) {
 	}
 	total.Store(int64(in.Head.Messages))
 	return in.Summarize(func(messages uint64) { done.Store(int64(messages)) })
-}
-
-// failingWriter records the first write error, which io.TeeReader would report as a read error.
-type failingWriter struct {
-	w   io.Writer
-	err error
-}
-
-func (f *failingWriter) Write(b []byte) (int, error) {
-	n, err := f.w.Write(b)
-	f.err = cmp.Or(f.err, err)
-	return n, err
 }
 
 // errSilence is returned when a stream has been idle for too long.

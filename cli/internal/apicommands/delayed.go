@@ -71,21 +71,13 @@ func listDelayed(c *cli.Context, queue string) error {
 	if next != nil {
 		defer ui.Say(c, "there may be more; raise --count to see them")
 	}
-	if c.Bool("json") {
-		return ui.PrintJSON(c.App.Writer, list)
-	}
-	if len(list) == 0 {
-		ui.Say(c, "no delayed messages")
-		return nil
-	}
-	var rows [][]string
-	for _, m := range list {
+	header := []string{"ID", "DUE-IN", "ROUTING-KEY", "BODY"}
+	return printList(c, list, "no delayed messages", header, func(m apitypes.BrowsedMessage) []string {
 		if m.Encoding != "string" {
 			m.Payload = "(binary)"
 		}
-		rows = append(rows, []string{m.ID, dueCell(uint64(m.Due)), ui.PrintableName(m.RoutingKey), ui.Cut(ui.VisibleCell(m.Payload), 40)})
-	}
-	return ui.Table(c.App.Writer, []string{"ID", "DUE-IN", "ROUTING-KEY", "BODY"}, rows)
+		return []string{m.ID, dueCell(uint64(m.Due)), ui.PrintableName(m.RoutingKey), ui.Cut(ui.VisibleCell(m.Payload), 40)}
+	})
 }
 
 // endDelays cancels or releases messages, with one request for each batch.

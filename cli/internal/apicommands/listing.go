@@ -64,6 +64,22 @@ func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api.Client) er
 	return ui.Table(c.App.Writer, l.columns, rows)
 }
 
+// printList prints a list as JSON or as a table. In place of an empty table, it prints the text none.
+func printList[T any](c *cli.Context, list []T, none string, header []string, row func(T) []string) error {
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, list)
+	}
+	if len(list) == 0 {
+		ui.Say(c, "%s", none)
+		return nil
+	}
+	var rows [][]string
+	for _, item := range list {
+		rows = append(rows, row(item))
+	}
+	return ui.Table(c.App.Writer, header, rows)
+}
+
 // addOthers appends the objects of the other listed brokers to the given list, without duplicates.
 func (l *listing[T]) addOthers(ctx context.Context, c *cli.Context, all []json.RawMessage, path string) []json.RawMessage {
 	known := map[string]bool{}

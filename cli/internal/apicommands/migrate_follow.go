@@ -93,10 +93,7 @@ func printMigration(w io.Writer, m migrationView) error {
 	lines := fit(append(blocks[1:], block{lines: []pictureLine{{}}}, blocks[0]), ui.Size{Width: width, Height: math.MaxInt32})
 	p, style := &ui.Lines{W: w}, ui.StyleOf(w)
 	for _, l := range lines[1:] { // The first line is empty.
-		if l.mark != "" {
-			l.text = style.Code(l.mark, l.text)
-		}
-		p.Line("%s", l.text)
+		p.Line("%s", style.Code(l.mark, l.text))
 	}
 	return p.Err
 }

@@ -122,21 +122,13 @@ func policyList(ctx context.Context, c *cli.Context, a *api.Client) error {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b policy) int { return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name)) })
-	if c.Bool("json") {
-		return ui.PrintJSON(c.App.Writer, all)
-	}
-	if len(all) == 0 {
-		ui.Say(c, "no policies")
-		return nil
-	}
-	var rows [][]string
-	for _, p := range all {
-		rows = append(rows, []string{
+	header := []string{"VHOST", "NAME", "KIND", "PATTERN", "APPLY TO", "PRIORITY", "SETTINGS"}
+	return printList(c, all, "no policies", header, func(p policy) []string {
+		return []string{
 			ui.PrintableName(p.Vhost), ui.PrintableName(p.Name), strings.Fields(string(p.kind()))[0],
 			ui.ShellWord(p.Pattern), p.ApplyTo, strconv.FormatInt(p.Priority, 10), p.settings(),
-		})
-	}
-	return ui.Table(c.App.Writer, []string{"VHOST", "NAME", "KIND", "PATTERN", "APPLY TO", "PRIORITY", "SETTINGS"}, rows)
+		}
+	})
 }
 
 // checkNames refuses an empty name or vhost, which often comes from an unset shell variable.

@@ -182,20 +182,12 @@ func stopMoves(c *cli.Context, queue string) error {
 
 // printMoves prints a table of moves, or the given text if there are none.
 func printMoves(c *cli.Context, moves []apitypes.Move, none string) error {
-	if c.Bool("json") {
-		return ui.PrintJSON(c.App.Writer, moves)
-	}
-	if len(moves) == 0 {
-		ui.Say(c, "%s", none)
-		return nil
-	}
-	var rows [][]string
-	for _, m := range moves {
+	header := []string{"NAME", "QUEUE", "TO", "USER", "STATE", "RESULT"}
+	return printList(c, moves, none, header, func(m apitypes.Move) []string {
 		result := outcomeOf(&m).String()
 		if problem := cmp.Or(m.Error, m.Waiting); problem != "" {
 			result += ": " + problem
 		}
-		rows = append(rows, []string{m.Name, m.Queue, cmp.Or(m.To, "(original queues)"), m.Owner, m.State, result})
-	}
-	return ui.Table(c.App.Writer, []string{"NAME", "QUEUE", "TO", "USER", "STATE", "RESULT"}, rows)
+		return []string{m.Name, m.Queue, cmp.Or(m.To, "(original queues)"), m.Owner, m.State, result}
+	})
 }

@@ -122,8 +122,8 @@ func (b *block) table(rows, width int) []pictureLine {
 		}
 		cells = append(cells, row)
 	}
-	widths := columnWidths(cells)
-	for spare := b.spare; spare > 0 && lineWidth(widths) > width; spare-- {
+	widths := ui.ColumnWidths(cells)
+	for spare := b.spare; spare > 0 && ui.LineWidth(widths) > width; spare-- {
 		widths = widths[:len(widths)-1]
 	}
 	narrow(widths, width)
@@ -149,29 +149,9 @@ func (b *block) table(rows, width int) []pictureLine {
 // leastColumn is the minimum width that a column is narrowed to.
 const leastColumn = 8
 
-// columnWidths returns the width of the widest cell in each column.
-func columnWidths(cells [][]string) []int {
-	widths := make([]int, len(cells[0]))
-	for _, row := range cells {
-		for column, cell := range row {
-			widths[column] = max(widths[column], runewidth.StringWidth(cell))
-		}
-	}
-	return widths
-}
-
-// lineWidth returns the width of a row with two spaces between its columns.
-func lineWidth(columns []int) int {
-	sum := -2
-	for _, width := range columns {
-		sum += width + 2
-	}
-	return sum
-}
-
 // narrow shrinks the widest columns until the row fits, or no column is wider than leastColumn.
 func narrow(columns []int, width int) {
-	for over := lineWidth(columns) - width; over > 0; over-- {
+	for over := ui.LineWidth(columns) - width; over > 0; over-- {
 		widest := 0
 		for i := range columns {
 			if columns[i] > columns[widest] {
@@ -203,11 +183,8 @@ func paint(picture []pictureLine, to ui.Size, marks ui.Style) string {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		if l.mark != "" {
-			l.text = marks.Code(l.mark, l.text)
-		}
-		b.WriteString(l.text)
-		if runewidth.StringWidth(picture[i].text) < to.Width {
+		b.WriteString(marks.Code(l.mark, l.text))
+		if runewidth.StringWidth(l.text) < to.Width {
 			b.WriteString(ui.ClearLine) // On a full line, ClearLine would erase the last character.
 		}
 	}

@@ -105,13 +105,8 @@ func BrokerState(b *apitypes.Broker) string {
 
 // hasMajority reports whether the queried broker can reach a majority.
 func hasMajority(v *apitypes.Cluster) bool {
-	up := 0
-	for _, b := range v.Brokers {
-		if b.Running {
-			up++
-		}
-	}
-	return 2*up > len(v.Brokers)
+	up := brokersWhere(v, func(b *apitypes.Broker) bool { return b.Running })
+	return 2*len(up) > len(v.Brokers)
 }
 
 // groupCells holds the table cells of a group.

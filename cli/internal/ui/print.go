@@ -58,19 +58,31 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 	return err
 }
 
+// ColumnWidths returns the width of the widest cell in each column.
+func ColumnWidths(table [][]string) []int {
+	widths := make([]int, len(table[0]))
+	for _, row := range table {
+		for column, cell := range row {
+			widths[column] = max(widths[column], runewidth.StringWidth(cell))
+		}
+	}
+	return widths
+}
+
+// LineWidth returns the width of a row whose columns have the given widths.
+func LineWidth(columns []int) int {
+	sum := -columnGap
+	for _, width := range columns {
+		sum += width + columnGap
+	}
+	return sum
+}
+
 // Narrow removes columns from a table until the table fits a width. It takes them from expendable, in
 // that order, and returns the titles that it removed. The first row is the header.
 func Narrow(table [][]string, width int, expendable []string) (removed []string) {
 	for _, title := range expendable {
-		needed := -columnGap
-		for column := range table[0] {
-			widest := 0
-			for _, row := range table {
-				widest = max(widest, runewidth.StringWidth(row[column]))
-			}
-			needed += widest + columnGap
-		}
-		if column := slices.Index(table[0], title); column >= 0 && needed > width {
+		if column := slices.Index(table[0], title); column >= 0 && LineWidth(ColumnWidths(table)) > width {
 			for i := range table {
 				table[i] = slices.Delete(table[i], column, column+1)
 			}

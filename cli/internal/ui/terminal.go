@@ -102,9 +102,9 @@ func (s Style) Bold(text string) string { return s.Code(BoldMark, text) }
 // Alarm marks text in red.
 func (s Style) Alarm(text string) string { return s.Code(AlarmMark, text) }
 
-// Code wraps text in an ANSI style code, if the output allows it.
+// Code wraps text in an ANSI style code, if the output allows it. The code "" means plain text.
 func (s Style) Code(code, text string) string {
-	if !s {
+	if !s || code == "" {
 		return text
 	}
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
