@@ -59,46 +59,32 @@ func (x *ctl) connections(ctx context.Context) (items []gjson.Result, missing []
 	return items, missing, err
 }
 
-func listConnections(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(connectionColumns, args, "user peer_host peer_port state")
-	if err != nil {
-		return err
-	}
+var listConnections = listOf(connectionColumns, "user peer_host peer_port state", fetchConnections)
+
+func fetchConnections(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing connections ...")
 	items, _, err := x.connections(ctx)
-	if err != nil {
-		return err
-	}
-	return x.write(items, columns)
+	return items, err
 }
 
-func listChannels(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(channelColumns, args, "pid user consumer_count messages_unacknowledged")
-	if err != nil {
-		return err
-	}
+var listChannels = listOf(channelColumns, "pid user consumer_count messages_unacknowledged", fetchChannels)
+
+func fetchChannels(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing channels ...")
 	items, err := x.fetch(ctx, "channels")
-	if err != nil {
-		return err
-	}
 	derive(items, "pid", pidOf("node", "name"))
 	derive(items, "connection", pidOf("node", "connection_details.name"))
-	return x.write(items, columns)
+	return items, err
 }
 
-func listConsumers(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(consumerColumns, args, "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments")
-	if err != nil {
-		return err
-	}
+var listConsumers = listOf(consumerColumns,
+	"queue_name channel_pid consumer_tag ack_required prefetch_count active arguments", fetchConsumers)
+
+func fetchConsumers(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing consumers in vhost %s ...", x.vhost())
 	items, err := x.fetchOfVhost(ctx, "consumers")
-	if err != nil {
-		return err
-	}
 	derive(items, "channel_pid", pidOf("channel_details.node", "channel_details.name"))
-	return x.write(items, columns)
+	return items, err
 }
 
 // closeConnections closes the connections that the callback selects, and returns their number and the

@@ -23,20 +23,16 @@ func describeFlag(name string) object {
 	return object{"name": name, "state": "enabled", "stability": "stable", "provided_by": "rabbit"}
 }
 
-func listFeatureFlags(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(parseColumns("name state stability provided_by desc doc_url"), args, "name state")
-	if err != nil {
-		return err
-	}
+var listFeatureFlags = listOf(parseColumns("name state stability provided_by desc doc_url"), "name state", fetchFeatureFlags)
+
+func fetchFeatureFlags(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing feature flags ...")
-	if _, err := x.nodes(ctx); err != nil { // As in RabbitMQ, the command fails without a broker.
-		return err
-	}
+	_, err := x.nodes(ctx) // As in RabbitMQ, the command fails without a broker.
 	var items []gjson.Result
 	for _, name := range featureFlags {
 		items = append(items, itemOf(describeFlag(name)))
 	}
-	return x.write(items, columns)
+	return items, err
 }
 
 func enableFeatureFlag(ctx context.Context, x *ctl, args []string) error {

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
-
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 // RabbitMQ's commands show the links of one node. The commands below show the links of the whole
@@ -57,11 +55,8 @@ func deleteShovel(ctx context.Context, x *ctl, args []string) error {
 
 // removeOfShovel sends a DELETE request to an API path that refers to a shovel.
 func (x *ctl) removeOfShovel(ctx context.Context, path string) error {
-	err := x.remove(ctx, path)
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "Shovel with the given name was not found on the target node '%s' and / or virtual host '%s'", x.broker, x.vhost())
-	}
-	return asInvalid(err)
+	return ifNotFound(asInvalid(x.remove(ctx, path)), exitUnavailable,
+		"Shovel with the given name was not found on the target node '%s' and / or virtual host '%s'", x.broker, x.vhost())
 }
 
 func federationStatus(ctx context.Context, x *ctl, _ []string) error {

@@ -49,6 +49,22 @@ func chosen(all []column, args []string, usual string) ([]column, error) {
 	return columns, nil
 }
 
+// listOf returns the action of a list whose arguments choose the columns: see chosen. The callback
+// prints the status line, and returns the items.
+func listOf(all []column, usual string, fetch func(context.Context, *ctl) ([]gjson.Result, error)) action {
+	return func(ctx context.Context, x *ctl, args []string) error {
+		columns, err := chosen(all, args, usual)
+		if err != nil {
+			return err
+		}
+		items, err := fetch(ctx, x)
+		if err != nil {
+			return err
+		}
+		return x.write(items, columns)
+	}
+}
+
 // fetch returns the items of a list of the API.
 func (x *ctl) fetch(ctx context.Context, path string) ([]gjson.Result, error) {
 	var raw json.RawMessage

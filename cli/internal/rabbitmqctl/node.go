@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -143,9 +142,7 @@ func (x *ctl) control(ctx context.Context, method, path string, body any) error 
 		return unsupported("MIRRORMQ_API lists several brokers, and this command acts on one: name it, as in --node %s", x.broker)
 	}
 	err := x.api.Do(ctx, method, "broker/"+path, body, nil)
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "%s runs a release that lacks this command: upgrade it", x.broker)
-	}
+	err = ifNotFound(err, exitUnavailable, "%s runs a release that lacks this command: upgrade it", x.broker)
 	return asUnavailable(ctx, asInvalid(err))
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 )
 
@@ -56,11 +55,7 @@ func clearParameter(ctx context.Context, x *ctl, args []string) error {
 }
 
 func (x *ctl) clearParameter(ctx context.Context, path string) error {
-	err := x.remove(ctx, path)
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "Parameter does not exist")
-	}
-	return err
+	return ifNotFound(x.remove(ctx, path), exitUnavailable, "Parameter does not exist")
 }
 
 func listGlobalParameters(ctx context.Context, x *ctl, _ []string) error {

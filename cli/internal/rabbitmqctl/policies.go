@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"strconv"
-
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 const policyArguments = "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>"
@@ -51,10 +49,7 @@ func (k policyKind) set(ctx context.Context, x *ctl, args []string) error {
 	err = x.put(ctx, x.pathOf(k.path, args[0]), object{
 		"pattern": args[1], "definition": json.RawMessage(args[2]), "priority": n, "apply-to": cmp.Or(x.options["apply-to"], "all"),
 	})
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "Virtual host %s does not exist", x.vhost())
-	}
-	return asInvalid(err)
+	return asInvalid(ifNotFound(err, exitUnavailable, "Virtual host %s does not exist", x.vhost()))
 }
 
 func (k policyKind) clear(ctx context.Context, x *ctl, args []string) error {

@@ -36,68 +36,42 @@ var (
 	bindingColumns  = parseColumns("source_name=source source_kind destination_name=destination destination_kind=destination_type routing_key arguments")
 )
 
-func listQueues(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(queueColumns, args, "name messages")
-	if err != nil {
-		return err
-	}
+var listQueues = listOf(queueColumns, "name messages", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Timeout: %s.0 seconds ...\nListing queues for vhost %s ...", cmp.Or(x.options["timeout"], "60"), x.vhost())
-	return x.writeQueues(ctx, columns, x.has("offline") && !x.has("online"))
-}
+	return x.queues(ctx, x.has("offline") && !x.has("online"))
+})
 
-func listUnresponsiveQueues(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(queueColumns, args, "name")
-	if err != nil {
-		return err
-	}
+var listUnresponsiveQueues = listOf(queueColumns, "name", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing unresponsive queues for vhost %s ...", x.vhost())
-	return x.writeQueues(ctx, columns, true)
-}
+	return x.queues(ctx, true)
+})
 
-func (x *ctl) writeQueues(ctx context.Context, columns []column, onlyDown bool) error {
+func (x *ctl) queues(ctx context.Context, onlyDown bool) ([]gjson.Result, error) {
 	items, err := x.fetchOfVhost(ctx, "queues")
-	if err != nil {
-		return err
-	}
-	return x.write(slices.DeleteFunc(items, func(q gjson.Result) bool {
+	return slices.DeleteFunc(items, func(q gjson.Result) bool {
 		return x.has("local") && q.Get("node").Str != x.broker || onlyDown && q.Get("state").Str == "running"
-	}), columns)
+	}), err
 }
 
-func listExchanges(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(exchangeColumns, args, "name type")
-	if err != nil {
-		return err
-	}
+var listExchanges = listOf(exchangeColumns, "name type", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing exchanges for vhost %s ...", x.vhost())
-	items, err := x.fetchOfVhost(ctx, "exchanges")
-	if err != nil {
-		return err
-	}
-	return x.write(items, columns)
-}
+	return x.fetchOfVhost(ctx, "exchanges")
+})
 
-func listBindings(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(bindingColumns, args, "source_name source_kind destination_name destination_kind routing_key arguments")
-	if err != nil {
-		return err
-	}
+var listBindings = listOf(bindingColumns,
+	"source_name source_kind destination_name destination_kind routing_key arguments", fetchBindings)
+
+func fetchBindings(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing bindings for vhost %s...", x.vhost())
 	items, err := x.fetchOfVhost(ctx, "bindings")
-	if err != nil {
-		return err
-	}
 	derive(items, "source_kind", func(gjson.Result) string { return "exchange" })
-	return x.write(items, columns)
+	return items, err
 }
 
 func purgeQueue(ctx context.Context, x *ctl, args []string) error {
 	x.say("Purging queue '%s' in vhost '%s' ...", args[0], x.vhost())
 	err := x.remove(ctx, x.pathOf("queues", args[0])+"/contents")
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "not_found")
-	}
-	return asInvalid(err)
+	return asInvalid(ifNotFound(err, exitUnavailable, "not_found"))
 }
 
 func deleteQueue(ctx context.Context, x *ctl, args []string) error {

@@ -65,6 +65,14 @@ func badArgument(format string, args ...any) error {
 	return &ctlError{exitBadData, "Error (argument validation): Bad argument: " + fmt.Sprintf(format, args...), true}
 }
 
+// ifNotFound replaces the API's "not found" with a ctlError. It returns other errors unchanged.
+func ifNotFound(err error, code int, format string, args ...any) error {
+	if exit.IsNotFound(err) {
+		return fail(code, format, args...)
+	}
+	return err
+}
+
 // asInvalid converts the broker's rejection of a request to a ctlError.
 func asInvalid(err error) error {
 	var f *exit.Error
@@ -196,9 +204,7 @@ func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout tim
 // refuse prints a usage error and returns its exit code.
 func refuse(w io.Writer, name string, c *command, args []string, err error) int {
 	fmt.Fprintf(w, "Error (argument validation): %v\nArguments given:\n\t%s\n", err, redact.URIs(strings.Join(args, " ")))
-	if c != nil {
-		c.printUsage(w, name)
-	}
+	c.printUsage(w, name)
 	return exitUsage
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -36,10 +35,7 @@ func (x *ctl) writeBoxed(items []gjson.Result, names ...string) error {
 }
 
 func (x *ctl) noQueue(err error) error {
-	if exit.IsNotFound(err) {
-		return fail(exitUnavailable, "Target queue was not found in virtual host '%s'", x.vhost())
-	}
-	return err
+	return ifNotFound(err, exitUnavailable, "Target queue was not found in virtual host '%s'", x.vhost())
 }
 
 func quorumStatus(ctx context.Context, x *ctl, args []string) error {

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -45,10 +44,7 @@ func readPassword(x *ctl, args []string) (string, error) {
 }
 
 func noUser(name string, err error) error {
-	if exit.IsNotFound(err) {
-		return fail(exitNoUser, "User %q does not exist", name)
-	}
-	return err
+	return ifNotFound(err, exitNoUser, "User %q does not exist", name)
 }
 
 type userBody struct {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -40,24 +42,15 @@ func addVhost(ctx context.Context, x *ctl, args []string) error {
 	return asInvalid(x.put(ctx, api.VhostPath(args[0]), x.vhostMetadata()))
 }
 
-// noVhost returns the error for a missing vhost. As in RabbitMQ, it is printed without "Error:".
-func noVhost(name string) error {
-	return &ctlError{exitBadData, fmt.Sprintf("Virtual host '%s' does not exist", name), true}
-}
-
 func deleteVhost(ctx context.Context, x *ctl, args []string) error {
 	x.say("Deleting vhost %q ...", args[0])
 	return asInvalid(inVhost(args[0], x.remove(ctx, api.VhostPath(args[0]))))
 }
 
-func listVhosts(ctx context.Context, x *ctl, args []string) error {
-	columns, err := chosen(vhostColumns, args, "name")
-	if err != nil {
-		return err
-	}
+var listVhosts = listOf(vhostColumns, "name", func(ctx context.Context, x *ctl) ([]gjson.Result, error) {
 	x.say("Listing vhosts ...")
-	return x.list(ctx, "vhosts", columns)
-}
+	return x.fetch(ctx, "vhosts")
+})
 
 // vhostMetadata returns the fields of a vhost that are given as command-line options.
 func (x *ctl) vhostMetadata() object {
@@ -76,10 +69,8 @@ func (x *ctl) vhostMetadata() object {
 // changeVhost sets the given fields of an existing vhost, and keeps the others.
 func (x *ctl) changeVhost(ctx context.Context, name string, fields object) error {
 	var v apitypes.Vhost
-	if err := x.api.Get(ctx, api.VhostPath(name), &v); exit.IsNotFound(err) {
-		return fail(exitBadData, "Virtual host %q does not exist", name)
-	} else if err != nil {
-		return err
+	if err := x.api.Get(ctx, api.VhostPath(name), &v); err != nil {
+		return ifNotFound(err, exitBadData, "Virtual host %q does not exist", name)
 	}
 	body := object{"description": v.Description, "tags": v.Tags}
 	maps.Copy(body, fields)
@@ -103,10 +94,11 @@ func protectVhost(banner, method string) action {
 	}
 }
 
-// inVhost converts the API's "not found" to the error for a missing vhost.
+// inVhost converts the API's "not found" to the error for a missing vhost. As in RabbitMQ, that
+// error is printed without "Error:".
 func inVhost(name string, err error) error {
 	if exit.IsNotFound(err) {
-		return noVhost(name)
+		return &ctlError{exitBadData, fmt.Sprintf("Virtual host '%s' does not exist", name), true}
 	}
 	return err
 }
