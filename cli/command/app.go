@@ -146,11 +146,7 @@ func exchangeCommand() *cli.Command {
 
 // named finds a subcommand in a group of commands, renames the subcommand and returns it.
 func named(group *cli.Command, subcommand, name string) *cli.Command {
-	for _, c := range group.Subcommands {
-		if c.Name == subcommand {
-			c.Name = name
-			return c
-		}
-	}
-	panic("no subcommand " + subcommand)
+	c := group.Command(subcommand)
+	c.Name = name
+	return c
 }

@@ -3,22 +3,22 @@
 // (help.go) and shell completion. The commands are in package bench and in the following five
 // packages under cli/internal, which don't import each other:
 //
-//	serve        runs a broker or a local cluster, and reads a stopped broker's data
-//	messages     publishes, consumes and declares, over AMQP
-//	manage       inspects and changes a running cluster, over HTTP
-//	rabbitmqctl  imitates RabbitMQ's tools
-//	admintool    imitates rabbitmqadmin
+//	serve         runs a broker or a local cluster, and reads a stopped broker's data
+//	amqpcommands  publishes, consumes and declares, over AMQP
+//	apicommands   inspects and changes a running cluster, over HTTP
+//	rabbitmqctl   imitates RabbitMQ's tools
+//	admintool     imitates rabbitmqadmin
 //
 // They share these packages:
 //
-//	address  finding a broker's AMQP port and HTTP API from --url
-//	api      the client of the HTTP API
-//	cmdline  parsing of the command line, and usage errors
-//	help     the help of commands, 80 columns wide and in groups
-//	diagnose finding the cause of a failure
-//	files    reading of the files and passwords that the user specifies
-//	exit     exit codes, and errors that say what to do next
-//	ui       text, tables and progress
+//	brokerurl  finding a broker's AMQP port and HTTP API from --url
+//	api        the client of the HTTP API
+//	cmdline    parsing of the command line, and usage errors
+//	help       the help of commands, 80 columns wide and in groups
+//	diagnose   finding the cause of a failure
+//	files      reading of the files and passwords that the user specifies
+//	exit       exit codes, and errors that say what to do next
+//	ui         text, tables and progress
 //
 // The client commands also work with RabbitMQ, as far as RabbitMQ offers the same API.
 //

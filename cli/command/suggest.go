@@ -37,7 +37,7 @@ func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	case pending != nil:
 		list, files = s.valuesOf(pending, current)
 	case flags && assigned && strings.HasPrefix(current, "-"):
-		if f := s.flag(name); f != nil {
+		if f := cmdline.FlagOf(s.at, name); f != nil {
 			list, files = s.valuesOf(f, value)
 			for i := range list {
 				list[i].text = name + "=" + list[i].text
@@ -45,8 +45,10 @@ func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 		}
 	case flags && strings.HasPrefix(current, "-"):
 		list = s.flags()
-	case s.at == nil || len(s.at.Subcommands) > 0:
-		list = commandsOf(s.app, s.at)
+	case len(s.at.Subcommands) > 0:
+		for _, c := range s.at.VisibleCommands() {
+			list = append(list, suggestion{c.Name, c.Usage})
+		}
 	default:
 		list, files = s.arguments(current)
 	}
@@ -56,7 +58,7 @@ func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 // read parses the words before the word that is being completed. It returns the flag that still
 // needs a value, if any, and reports whether the next word may be a flag.
 func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
-	s.given, flags = map[string]string{}, true
+	s.at, s.given, flags = cmdline.Root(s.app), map[string]string{}, true
 	for _, word := range words {
 		switch {
 		case pending != nil:
@@ -64,7 +66,7 @@ func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 		case flags && word == "--":
 			flags = false
 		case flags && len(word) > 1 && word[0] == '-':
-			f := s.flag(word)
+			f := cmdline.FlagOf(s.at, word)
 			if _, value, has := strings.Cut(word, "="); f != nil && has {
 				s.given[f.Names()[0]] = value
 			} else if f != nil && cmdline.TakesValue(s.at, word) {
@@ -73,13 +75,9 @@ func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 				s.given[f.Names()[0]] = "true"
 			}
 		case len(s.path) == 0 && word == "help":
-		case s.at == nil || len(s.at.Subcommands) > 0:
-			list := s.app.Commands
-			if s.at != nil {
-				list = s.at.Subcommands
-			}
-			if at := slices.IndexFunc(list, func(c *cli.Command) bool { return c.HasName(word) }); at >= 0 {
-				s.at, s.path = list[at], append(s.path, word)
+		case len(s.at.Subcommands) > 0:
+			if sub := s.at.Command(word); sub != nil {
+				s.at, s.path = sub, append(s.path, word)
 			}
 		default:
 			s.args = append(s.args, word)
@@ -88,19 +86,9 @@ func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 	return pending, flags
 }
 
-func (s *suggester) flag(word string) cli.Flag {
-	if s.at == nil {
-		return nil
-	}
-	return cmdline.FlagOf(s.at, word)
-}
-
 // flags returns the command's flags that are repeatable or not yet given.
 func (s *suggester) flags() []suggestion {
 	list := []suggestion{{"--help", "show help"}}
-	if s.at == nil {
-		return list
-	}
 	for _, f := range s.at.Flags {
 		_, given := s.given[f.Names()[0]]
 		_, repeated := f.(*cli.StringSliceFlag)
@@ -108,19 +96,6 @@ func (s *suggester) flags() []suggestion {
 			continue
 		}
 		list = append(list, suggestion{"--" + f.Names()[0], strings.ReplaceAll(usageOf(f), "`", "")})
-	}
-	return list
-}
-
-func commandsOf(app *cli.App, at *cli.Command) (list []suggestion) {
-	commands := app.Commands
-	if at != nil {
-		commands = at.Subcommands
-	}
-	for _, c := range commands {
-		if !c.Hidden {
-			list = append(list, suggestion{c.Name, c.Usage})
-		}
 	}
 	return list
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/apicommands"
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -56,7 +57,7 @@ func (s *suggester) brokersAndVhost() (*brokerurl.List, string) {
 	if err != nil {
 		return nil, ""
 	}
-	if s.flag("api") != nil {
+	if cmdline.FlagOf(s.at, "api") != nil {
 		return brokers, cmp.Or(s.given["vhost"], brokers.Vhost(), "/")
 	}
 	own, err := brokerurl.Choose(brokerurl.AMQP, s.given["url"], "")

@@ -22,7 +22,8 @@ import (
 // Guard calls run, which executes the command line, unless the line would create something by mistake.
 // It returns the error of run, or a usage error that points to rabbitmqadmin.
 func Guard(app *cli.App, args []string, run func() error) error {
-	l := parse(app, args[min(1, len(args)):])
+	typed, _ := cmdline.FindCommand(app, args)
+	l := parse(typed, args[min(1, len(args)):])
 	if l == nil {
 		return run()
 	}
@@ -59,14 +60,14 @@ type flag struct {
 
 var scheme = regexp.MustCompile(`^[a-z]+://`)
 
-// parse returns nil if the line is not in rabbitmqadmin's style.
-func parse(app *cli.App, args []string) *line {
+// parse returns nil if the line is not in rabbitmqadmin's style. The typed command may be nil.
+func parse(typed *cli.Command, args []string) *line {
 	if slices.Contains(args, "--") {
 		return nil
 	}
 	l := &line{fields: map[string]string{}}
 	var words []string
-	for typed := commandOf(app, args); len(args) > 0; {
+	for len(args) > 0 {
 		if len(args[0]) < 2 || args[0][0] != '-' {
 			words, args = append(words, args[0]), args[1:]
 			continue
@@ -78,17 +79,6 @@ func parse(app *cli.App, args []string) *line {
 		return nil
 	}
 	return l
-}
-
-// commandOf returns the command that the words begin with, or nil.
-func commandOf(app *cli.App, words []string) *cli.Command {
-	at := &cli.Command{Subcommands: app.Commands}
-	for _, word := range words {
-		if at = at.Command(word); at == nil || len(at.Subcommands) == 0 {
-			return at
-		}
-	}
-	return nil
 }
 
 // parseFlag reads the flag at the start of args, and returns its number of words too. The typed command may be nil.

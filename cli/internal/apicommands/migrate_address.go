@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
@@ -94,7 +95,7 @@ func useDestination(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if flag == "to" && brokerurl.IsTyped(c, "api") {
+	if flag == "to" && cmdline.IsTyped(c, "api") {
 		login := urls[0].User
 		if urls, err = parseURLs("api", c.String("api"), "http", "https"); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -118,7 +118,7 @@ func dryRun(c *cli.Context) error {
 		report, err = look(c, source)
 		return err
 	}
-	if !c.IsSet("to") && !c.IsSet("api") && !brokerurl.IsTyped(c, "url") {
+	if !c.IsSet("to") && !c.IsSet("api") && !cmdline.IsTyped(c, "url") {
 		err = withTrialBroker(c, ask)
 	} else if err = useDestination(c); err == nil {
 		err = ask()

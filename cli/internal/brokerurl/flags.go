@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -70,7 +68,7 @@ func Of(c *cli.Context) (*List, error) {
 	}
 	typed := map[string]string{}
 	for _, flag := range []string{"url", "api"} {
-		if !IsTyped(c, flag) {
+		if !cmdline.IsTyped(c, flag) {
 			continue
 		}
 		if typed[flag] = c.String(flag); typed[flag] == "" { // An empty shell variable must not select another broker.
@@ -107,14 +105,6 @@ func ProtocolOf(command *cli.Command) Protocol {
 		return HTTP
 	}
 	return AMQP
-}
-
-// IsTyped reports whether a flag is on the command line, and not only in the environment.
-func IsTyped(c *cli.Context, name string) bool {
-	return c.IsSet(name) && slices.ContainsFunc(cmdline.TypedArgs(c), func(arg string) bool {
-		flag := cmdline.FlagOf(c.Command, arg)
-		return strings.HasPrefix(arg, "-") && flag != nil && flag.Names()[0] == name
-	})
 }
 
 // URLs returns the URLs of the running command's brokers, for the protocol that the command speaks.

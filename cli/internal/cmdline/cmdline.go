@@ -71,7 +71,7 @@ func permute(app *cli.App, args []string) []string {
 	if len(args) == 0 || args[len(args)-1] == "--generate-bash-completion" {
 		return args
 	}
-	command, n := findCommand(app, args)
+	command, n := FindCommand(app, args)
 	if command == nil {
 		return args
 	}
@@ -113,34 +113,31 @@ func oneForm(command *cli.Command, arg string) string {
 	return "--" + repeated.Name
 }
 
-// findCommand returns the innermost command that appears in args, and the index of its first
+// FindCommand returns the innermost command that appears in args, and the index of its first
 // argument. It returns nil if there is no such command, or if the command only has subcommands.
-func findCommand(app *cli.App, args []string) (*cli.Command, int) {
-	list := app.Commands
-	for i := 1; i < len(args); i++ {
-		at := slices.IndexFunc(list, func(c *cli.Command) bool { return c.HasName(args[i]) })
-		if at < 0 {
-			return nil, 0
+func FindCommand(app *cli.App, args []string) (*cli.Command, int) {
+	at := Root(app)
+	for i := 1; i < len(args) && at != nil; i++ {
+		if at = at.Command(args[i]); at != nil && len(at.Subcommands) == 0 {
+			return at, i + 1
 		}
-		if len(list[at].Subcommands) == 0 {
-			return list[at], i + 1
-		}
-		list = list[at].Subcommands
 	}
 	return nil, 0
 }
 
+// Root returns a command whose subcommands are the application's commands.
+func Root(app *cli.App) *cli.Command {
+	return &cli.Command{Usage: app.Usage, Description: app.Description, Subcommands: app.Commands}
+}
+
 // commandPath returns the command names in args, each followed by a space, for use in a hint.
 func commandPath(app *cli.App, args []string) string {
-	path := ""
-	list := app.Commands
+	path, at := "", Root(app)
 	for _, arg := range args[min(1, len(args)):] {
-		at := slices.IndexFunc(list, func(c *cli.Command) bool { return c.HasName(arg) })
-		if at < 0 {
+		if at = at.Command(arg); at == nil {
 			break
 		}
-		path += list[at].Name + " "
-		list = list[at].Subcommands
+		path += at.Name + " "
 	}
 	return path
 }

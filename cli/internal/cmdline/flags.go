@@ -15,7 +15,7 @@ import (
 // The parser would otherwise use the next flag as the value. To pass a value that looks like a flag,
 // the user must write --flag=value.
 func checkValues(app *cli.App, args []string) error {
-	command, n := findCommand(app, args)
+	command, n := FindCommand(app, args)
 	if command == nil || args[len(args)-1] == "--generate-bash-completion" {
 		return nil
 	}
@@ -39,7 +39,7 @@ func checkValues(app *cli.App, args []string) error {
 // such a value as a positional argument. spacedBool returns a hint such as "write --flag=true", or ""
 // if there is no such flag.
 func spacedBool(app *cli.App, args []string) string {
-	command, n := findCommand(app, args)
+	command, n := FindCommand(app, args)
 	for i := n; command != nil && i+1 < len(args) && args[i] != "--"; i++ {
 		_, is := FlagOf(command, args[i]).(*cli.BoolFlag)
 		if is && strings.HasPrefix(args[i], "-") && (args[i+1] == "true" || args[i+1] == "false") {
@@ -56,6 +56,14 @@ func FlagOf(command *cli.Command, arg string) cli.Flag {
 		return command.Flags[at]
 	}
 	return nil
+}
+
+// IsTyped reports whether a flag is on the command line, and not only in the environment.
+func IsTyped(c *cli.Context, name string) bool {
+	return c.IsSet(name) && slices.ContainsFunc(TypedArgs(c), func(arg string) bool {
+		f := FlagOf(c.Command, arg)
+		return strings.HasPrefix(arg, "-") && f != nil && f.Names()[0] == name
+	})
 }
 
 // usageError explains why the flag parser has refused a command's arguments. The parser's errors

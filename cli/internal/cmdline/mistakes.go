@@ -51,11 +51,7 @@ func verbOf(noun *cli.Command, word string) string {
 }
 
 func commandLine(noun, verb string, rest []string) string {
-	line := "mirrormq " + noun + " " + verb
-	for _, word := range rest {
-		line += " " + ui.ShellWord(word)
-	}
-	return strings.TrimSpace(line)
+	return strings.TrimSpace("mirrormq " + noun + " " + verb + " " + ui.ShellLine(rest))
 }
 
 // noCommand returns the error for an unknown command.
@@ -68,10 +64,8 @@ func noCommand(c *cli.Context, given string) error {
 		return exit.Usagef("no command %q; did you mean %s?", given, line)
 	}
 	var names []string
-	for _, command := range c.Command.Subcommands {
-		if !command.Hidden {
-			names = append(names, command.Names()...)
-		}
+	for _, command := range c.Command.VisibleCommands() {
+		names = append(names, command.Names()...)
 	}
 	if near := Nearest(given, names); near != "" {
 		return exit.Usagef("no command %q; did you mean %q?", given, near)

@@ -54,7 +54,7 @@ func Asked(app *cli.App, args []string) (topic Topic, asked bool) {
 	if len(args) == 0 || args[len(args)-1] == "--generate-bash-completion" {
 		return topic, false
 	}
-	topic.command = &cli.Command{Usage: app.Usage, Description: app.Description, Subcommands: app.Commands}
+	topic.command = cmdline.Root(app)
 	bare := true
 	for i := 1; i < len(args); i++ {
 		arg, sub := args[i], topic.command.Command(args[i])

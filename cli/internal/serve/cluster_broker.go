@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -185,10 +184,4 @@ func unlessAsked(err error) error {
 }
 
 // commandLine returns the shell command that starts the broker.
-func (b *localBroker) commandLine() string {
-	words := []string{ui.ProgramName()}
-	for _, arg := range b.args {
-		words = append(words, ui.ShellWord(arg))
-	}
-	return strings.Join(words, " ")
-}
+func (b *localBroker) commandLine() string { return ui.ProgramName() + " " + ui.ShellLine(b.args) }

@@ -120,10 +120,7 @@ func clusterCommandLine(c *cli.Context, ports map[string]int) string {
 		}
 	}
 	if c.NArg() > 0 {
-		words = append(words, "--")
-		for _, arg := range c.Args().Slice() {
-			words = append(words, ui.ShellWord(arg))
-		}
+		words = append(words, "--", ui.ShellLine(c.Args().Slice()))
 	}
 	return strings.Join(words, " ")
 }

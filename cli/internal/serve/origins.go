@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -24,14 +23,8 @@ type origins struct {
 // variablesOf returns the origins of the flags that environment variables have set.
 func variablesOf(c *cli.Context) origins {
 	o := origins{map[string]string{}, map[string]string{}}
-	args := cmdline.TypedArgs(c)
 	for _, name := range configKeys(c) {
-		variable := envName(name)[0]
-		setsFlag := func(arg string) bool {
-			f := cmdline.FlagOf(c.Command, arg)
-			return f != nil && arg[0] == '-' && f.Names()[0] == name
-		}
-		if os.Getenv(variable) != "" && !slices.ContainsFunc(args, setsFlag) {
+		if variable := envName(name)[0]; os.Getenv(variable) != "" && !cmdline.IsTyped(c, name) {
 			o.add(name, fmt.Sprint(c.Value(name)), variable)
 		}
 	}
