@@ -106,8 +106,7 @@ func dial(c *cli.Context, url string) (*session, error) {
 	ctx, timeout := c.Context, c.Duration("connect-timeout")
 	uri, err := amqp.ParseURI(url)
 	if err != nil {
-		var inURL *neturl.Error
-		if errors.As(err, &inURL) { // Replace this error, because it quotes the URL with its password.
+		if _, is := errors.AsType[*neturl.Error](err); is { // Replace this error, because it quotes the URL with its password.
 			err = errors.New("it can't be read; in a password write %2F for a /, %40 for an @")
 		}
 		return nil, exit.Errorf(exit.Usage, "URLs look like "+brokerurl.DefaultURL, "--url: %w", err)
@@ -154,10 +153,8 @@ func dial(c *cli.Context, url string) (*session, error) {
 // dialError distinguishes a broker that refuses the connection from an unreachable broker.
 func dialError(broker string, uri amqp.URI, err error) error {
 	var reply *amqp.Error
-	if !errors.As(err, &reply) {
-		return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", broker, err)
-	}
 	switch {
+	case !errors.As(err, &reply):
 	case reply.Code == amqp.AccessRefused:
 		return exit.Errorf(exit.Refused, "check user and password in --url or MIRRORMQ_URL; guest may log in over loopback only",
 			"%s refused the login of user %q", broker, uri.Username)
@@ -281,8 +278,7 @@ func tellStates(c *cli.Context, role client.Role, states <-chan client.Status) {
 // tellCause prints why the broker has given up on a request, and reports whether it found a cause. A
 // command that keeps trying would otherwise never get to tell it.
 func tellCause(c *cli.Context, say func(string, ...any), lost error) bool {
-	var reply *amqp.Error
-	if !errors.As(lost, &reply) || reply.Code != amqp.InternalError {
+	if reply, is := errors.AsType[*amqp.Error](lost); !is || reply.Code != amqp.InternalError {
 		return false
 	}
 	cause := diagnose.OfCluster(c)
@@ -294,8 +290,7 @@ func tellCause(c *cli.Context, say func(string, ...any), lost error) bool {
 
 // whyLost returns the text of err without the AMQP reply code.
 func whyLost(err error) string {
-	var reply *amqp.Error
-	if errors.As(err, &reply) {
+	if reply, is := errors.AsType[*amqp.Error](err); is {
 		return reply.Reason
 	}
 	return err.Error()
@@ -313,8 +308,7 @@ func connectError(ctx context.Context, err error) error {
 			return exit.Errorf(exit.Usage, "URLs look like "+brokerurl.DefaultURL, "--url: %w", err)
 		}
 		err = dialError(refused.Broker, amqp.URI{Username: refused.User, Vhost: refused.Vhost}, refused.Err)
-		var f *exit.Error
-		if errors.As(err, &f) && f.Code != exit.Connect {
+		if !exit.HasCode(err, exit.Connect) {
 			return err
 		}
 		errs = append(errs, err)

@@ -123,19 +123,16 @@ func newPublisher(c *cli.Context) (*publisher, []string, error) {
 		}
 		p.key, args = args[0], args[1:]
 	}
-	if p.window < 1 {
+	switch ttl, priority := c.Duration("expiration"), c.Uint("priority"); {
+	case p.window < 1:
 		return nil, nil, exit.Usagef("--window %d: must be at least 1", p.window)
-	}
-	if p.timeout < 0 {
+	case p.timeout < 0:
 		return nil, nil, exit.Usagef("--timeout %v: must not be negative", p.timeout)
-	}
-	if p.rate < 0 {
+	case p.rate < 0:
 		return nil, nil, exit.Usagef("--rate %v: must not be negative", p.rate)
-	}
-	if ttl := c.Duration("expiration"); ttl < 0 {
+	case ttl < 0:
 		return nil, nil, exit.Usagef("--expiration %v: must not be negative", ttl)
-	}
-	if priority := c.Uint("priority"); priority > 255 {
+	case priority > 255:
 		return nil, nil, exit.Usagef("--priority %d: must be from 0 to 255", priority)
 	}
 	headers, err := argflags.ParseTable("header", c.StringSlice("header"))

@@ -337,8 +337,7 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 		case errors.Is(err, context.Canceled):
 			return nil, context.Canceled
 		}
-		var inner *url.Error
-		if errors.As(err, &inner) {
+		if inner, is := errors.AsType[*url.Error](err); is {
 			err = inner.Err
 		}
 		if brokerurl.IsUnknownAuthority(err) {
@@ -354,8 +353,7 @@ func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, 
 // for the consumer's channel.
 func Decode(text []byte, v any) error {
 	err := json.Unmarshal(text, v) // After a type error, Unmarshal still decodes the other fields.
-	var mistyped *json.UnmarshalTypeError
-	if errors.As(err, &mistyped) && mistyped.Field != "" {
+	if mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); is && mistyped.Field != "" {
 		return nil
 	}
 	return err

@@ -123,8 +123,7 @@ func importDefinitions(c *cli.Context, source string) error {
 	err = api.With(c, func(ctx context.Context, a *api.Client) error {
 		return a.DoRaw(ctx, http.MethodPost, path, bytes.NewReader(text), &done)
 	})
-	var f *exit.Error
-	if errors.As(err, &f) && f.Code == exit.Usage {
+	if f, is := errors.AsType[*exit.Error](err); is && f.Code == exit.Usage {
 		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%s: %w", source, f.Err)
 	}
 	if err != nil {

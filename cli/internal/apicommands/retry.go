@@ -2,7 +2,6 @@ package apicommands
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -198,8 +197,7 @@ func askPatiently(c *cli.Context, begun time.Time, method, path string, body, an
 		err := api.WithTimeout(c, moveTime, func(ctx context.Context, a *api.Client) error {
 			return a.Do(ctx, method, path, body, answer)
 		})
-		var f *exit.Error
-		if !errors.As(err, &f) || f.Code != exit.Connect && f.Code != exit.Timeout || time.Since(first) > unreachableTime {
+		if !exit.HasCode(err, exit.Connect, exit.Timeout) || time.Since(first) > unreachableTime {
 			return err
 		}
 		if base.Sleep(ctx, changePoll) != nil {

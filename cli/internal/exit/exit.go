@@ -81,12 +81,10 @@ func Join(errs ...error) error {
 
 // Classify finds the exit code and hint for any error.
 func Classify(err error) *Error {
-	var f *Error
-	if errors.As(err, &f) {
+	if f, is := errors.AsType[*Error](err); is {
 		return f
 	}
-	var refused *amqp.Error
-	if errors.As(err, &refused) {
+	if refused, is := errors.AsType[*amqp.Error](err); is {
 		return classifyReply(refused, err)
 	}
 	var network net.Error
@@ -177,11 +175,14 @@ func classifyReply(reply *amqp.Error, err error) *Error {
 	return f
 }
 
-// IsNotFound reports whether err is a not-found error.
-func IsNotFound(err error) bool {
-	var f *Error
-	return errors.As(err, &f) && f.Code == NotFound
+// HasCode reports whether err is an Error with one of the given exit codes.
+func HasCode(err error, codes ...int) bool {
+	f, is := errors.AsType[*Error](err)
+	return is && slices.Contains(codes, f.Code)
 }
+
+// IsNotFound reports whether err is a not-found error.
+func IsNotFound(err error) bool { return HasCode(err, NotFound) }
 
 // IfNotFound replaces a not-found error with one that has the given hint and text. It returns other
 // errors unchanged.

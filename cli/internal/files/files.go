@@ -77,8 +77,7 @@ func OpenNamed(flag, path string) (*os.File, error) {
 		return nil, exit.Usagef("%s: the path is empty", flag)
 	}
 	file, err := os.Open(path)
-	var reason *fs.PathError
-	if errors.As(err, &reason) {
+	if reason, is := errors.AsType[*fs.PathError](err); is {
 		return nil, exit.Errorf(exit.NotFound, "", "%s %s: %w", flag, path, reason.Err)
 	}
 	if err == nil && IsDirectory(path) {

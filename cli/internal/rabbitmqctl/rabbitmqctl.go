@@ -75,8 +75,7 @@ func ifNotFound(err error, code int, format string, args ...any) error {
 
 // asInvalid converts the broker's rejection of a request to a ctlError.
 func asInvalid(err error) error {
-	var f *exit.Error
-	if errors.As(err, &f) && (f.Code == exit.Usage || f.Code == exit.Refused) {
+	if f, is := errors.AsType[*exit.Error](err); is && (f.Code == exit.Usage || f.Code == exit.Refused) {
 		return fail(exitUnavailable, "%v", f.Err)
 	}
 	return err
@@ -85,8 +84,7 @@ func asInvalid(err error) error {
 // asUnavailable converts the status 503 to a ctlError with the broker's reason. Without this
 // conversion, the status would be reported as a timeout.
 func asUnavailable(ctx context.Context, err error) error {
-	var f *exit.Error
-	if ctx.Err() == nil && errors.As(err, &f) && f.Code == exit.Timeout {
+	if f, is := errors.AsType[*exit.Error](err); is && f.Code == exit.Timeout && ctx.Err() == nil {
 		return fail(exitUnavailable, "%v", f.Err)
 	}
 	return err
@@ -178,7 +176,6 @@ func timeoutOf(options map[string]string, c *command) (time.Duration, error) {
 // finish prints the command's error, if any, and returns the exit code.
 func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout time.Duration, err error) int {
 	var told *ctlError
-	var refused *exit.Error
 	switch {
 	case err == nil:
 		return exit.OK
@@ -186,9 +183,9 @@ func (x *ctl) finish(ctx context.Context, c *command, args []string, timeout tim
 		if told.code == exitUsage && !told.bare {
 			return refuse(x.err, x.name, c, args, told)
 		}
-	case ctx.Err() != nil || errors.As(err, &refused) && refused.Code == exit.Timeout:
+	case ctx.Err() != nil || exit.HasCode(err, exit.Timeout):
 		told = &ctlError{code: exitTimeout, text: fmt.Sprintf("operation %s on node %s timed out. Timeout value used: %d", c.name, x.broker, timeout.Milliseconds())}
-	case errors.As(err, &refused) && refused.Code == exit.Connect:
+	case exit.HasCode(err, exit.Connect):
 		told = &ctlError{code: exitUnavailable, text: fmt.Sprintf("unable to perform an operation on node '%s': %v", x.broker, err)}
 	default:
 		told = &ctlError{code: exitFailed, text: err.Error()}

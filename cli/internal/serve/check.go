@@ -48,13 +48,9 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	var text strings.Builder
 	columns := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	for _, line := range lines {
-		if _, err := fmt.Fprintf(columns, "%s\t%s\n", line[0], line[1]); err != nil {
-			return err
-		}
+		_, _ = fmt.Fprintf(columns, "%s\t%s\n", line[0], line[1])
 	}
-	if err := columns.Flush(); err != nil {
-		return err
-	}
+	_ = columns.Flush() // A strings.Builder never fails.
 	_, err = fmt.Fprint(ui.Escaping(c.App.Writer), text.String())
 	return err
 }

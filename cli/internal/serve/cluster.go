@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -174,14 +175,14 @@ func (l *localCluster) run(ctx context.Context) {
 	for _, b := range l.brokers {
 		go b.supervise(ctx, l, events)
 	}
-	started := make(chan struct{})
-	go func() {
-		defer close(started)
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	starting.Go(func() {
 		if l.awaitReady(ctx) {
 			l.wasReady.Store(true)
 			l.welcome()
 		}
-	}()
+	})
 	running, up, died := len(l.brokers), make(map[string]bool), make(map[string]bool)
 	for running > 0 {
 		e := <-events
@@ -199,7 +200,6 @@ func (l *localCluster) run(ctx context.Context) {
 			l.fail(exit.Errorf(exit.Failure, "", "no broker is left")) // This call does nothing if ctx has ended.
 		}
 	}
-	<-started
 }
 
 // members returns all brokers, except any that exited after being removed from the cluster.

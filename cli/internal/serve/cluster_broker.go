@@ -173,8 +173,7 @@ func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.rem
 // unlessAsked returns nil if err means that our own stop signal ended the process before it could
 // shut down cleanly. For any other cause of the exit, it returns err.
 func unlessAsked(err error) error {
-	var ended *exec.ExitError
-	if errors.As(err, &ended) {
+	if ended, is := errors.AsType[*exec.ExitError](err); is {
 		status, ok := ended.Sys().(syscall.WaitStatus)
 		if ended.ExitCode() == exit.Interrupted || ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
 			return nil

@@ -175,8 +175,7 @@ func listener(port int) string {
 
 // listenerOf describes the process that listens on the address in err.
 func listenerOf(err error) string {
-	var operation *net.OpError
-	if errors.As(err, &operation) {
+	if operation, is := errors.AsType[*net.OpError](err); is {
 		if address, is := operation.Addr.(*net.TCPAddr); is {
 			return cmp.Or(listener(address.Port), "another process")
 		}

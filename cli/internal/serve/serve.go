@@ -10,6 +10,7 @@ import (
 	"net/http/pprof"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -191,16 +192,15 @@ func startProfiler(address string, logger *slog.Logger) (stop func(), err error)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	var serving sync.WaitGroup
+	serving.Go(func() {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			logger.Error("profiler stopped", "error", err)
 		}
-	}()
+	})
 	logger.Info("profiler is on", "address", "http://"+l.Addr().String()+"/debug/pprof/")
 	return func() {
 		_ = server.Close() // This interrupts any running profile.
-		<-done
+		serving.Wait()
 	}, nil
 }

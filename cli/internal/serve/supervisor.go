@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -54,14 +55,11 @@ func (s *supervisor) ready(ctx context.Context, b supervised) {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.follow(ctx)
-	}()
+	var following sync.WaitGroup
+	following.Go(func() { s.follow(ctx) })
 	s.end = func() {
 		cancel()
-		<-done
+		following.Wait()
 	}
 }
 

@@ -2,7 +2,6 @@ package serve
 
 import (
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -60,7 +59,7 @@ func translate(c *cli.Context, path string) error {
 
 // translationOf translates a directory, a file or standard input.
 func translationOf(c *cli.Context, path string) (none rabbitconf.Translation, _ error) {
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
+	if files.IsDirectory(path) {
 		return translateDirectory(path, nil)
 	}
 	file, err := files.OpenInput(c, path)

@@ -46,13 +46,9 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 				row[i] = VisibleCell(row[i])
 			}
 		}
-		if _, err := fmt.Fprintln(t, strings.Join(row, "\t")); err != nil {
-			return err
-		}
+		_, _ = fmt.Fprintln(t, strings.Join(row, "\t"))
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
+	_ = t.Flush() // A strings.Builder never fails.
 	head, rest, _ := strings.Cut(b.String(), "\n")
 	_, err := fmt.Fprintf(w, "%s\n%s", StyleOf(w).Bold(head), rest)
 	return err
