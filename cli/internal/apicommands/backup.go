@@ -134,11 +134,8 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backupfile.Summary, er
 		out := bufio.NewWriterSize(w, 256<<10)
 		summary, err = summarize(c, io.TeeReader(&activityReader{r: answer.Body, touch: moved}, out))
 		// io.TeeReader reports a write error as a read error. A bufio.Writer repeats its first error.
-		if _, writing := out.Write(nil); writing != nil {
+		if writing := out.Flush(); writing != nil {
 			return writing
-		}
-		if err == nil {
-			err = out.Flush()
 		}
 		switch {
 		case errors.Is(err, backupfile.ErrBroken):

@@ -2,7 +2,9 @@ package apicommands
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -101,5 +103,18 @@ func TestAnInterruptedBackupLeavesNoFile(t *testing.T) {
 	left, err := os.ReadDir(dir)
 	if after, _ := os.ReadFile(file); err != nil || len(left) != 1 || string(after) != string(saved) {
 		t.Errorf("the directory holds %s (%v), want only the unchanged old backup", fmt.Sprint(left), err)
+	}
+}
+
+// A small backup reaches its file only at the last write.
+func TestABackupThatCantBeWrittenNamesTheCause(t *testing.T) {
+	t.Parallel()
+	_, api := clitest.StartBroker(t)
+	reader, stdout := io.Pipe()
+	reader.CloseWithError(errors.New("no space left on device"))
+	stderr := clitest.NewWatched()
+	code := clitest.Execute(t.Context(), []string{"mirrormq", "backup", "-", "--api", api}, strings.NewReader(""), stdout, stderr)
+	if got := stderr.String(); code != exit.Failure || !strings.Contains(got, "no space left") || strings.Contains(got, "connection") {
+		t.Errorf("exit code %d and %q, want a failure that names the full disk and not the connection", code, got)
 	}
 }
