@@ -9,19 +9,12 @@ import (
 // maxName is the maximum length of a name, which is an AMQP short string.
 const maxName = 255
 
-func validNames(names ...string) bool {
-	for _, name := range names {
-		if name == "" || len(name) > maxName {
-			return false
-		}
-	}
-	return true
-}
+func validName(name string) bool { return name != "" && len(name) <= maxName }
 
 type putVhost struct{ vhost Vhost }
 
 func (o putVhost) apply(s *State, _ *Effects) OpResult {
-	if !validNames(o.vhost.Name) {
+	if !validName(o.vhost.Name) {
 		return OpResult{Code: Invalid, Name: o.vhost.Name}
 	}
 	s.access++
@@ -69,7 +62,7 @@ func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	if old := h.exchanges[e.Name]; old != nil {
 		return OpResult{Code: Exists, Exchange: &old.Exchange}
 	}
-	if !validNames(e.Name) || kinds[e.EffectiveKind()] == noKind {
+	if !validName(e.Name) || kinds[e.EffectiveKind()] == noKind {
 		return OpResult{Code: Invalid, Name: e.Name}
 	}
 	e.Alternate = alternate(e.Arguments)
@@ -115,7 +108,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if old := h.queues[q.Name]; old != nil {
 		return OpResult{Code: Exists, Queue: old}
 	}
-	if !validNames(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
+	if !validName(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
 	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {

@@ -10,7 +10,7 @@ const maxPattern = 4096
 type putUser struct{ user User }
 
 func (o putUser) apply(s *State, _ *Effects) OpResult {
-	if !validNames(o.user.Name) || !o.user.Hashing.IsHash(o.user.PasswordHash) {
+	if !validName(o.user.Name) || !o.user.Hashing.IsHash(o.user.PasswordHash) {
 		return OpResult{Code: Invalid, Name: o.user.Name}
 	}
 	if !o.user.Manages() && s.lastAdministrator(o.user.Name) {

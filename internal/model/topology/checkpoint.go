@@ -3,6 +3,7 @@ package topology
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -28,19 +29,20 @@ type checkpointWriter struct {
 	w       *bufio.Writer
 	records uint64
 	head    []byte // scratch buffer for a record's header
+	op      []byte // scratch buffer to which the next op may be appended; always empty
 	err     error  // the first error; never cleared
 }
 
 // record writes an encoded op, which starts with its code, as a record.
-func (w *checkpointWriter) record(op []byte, err error) {
-	if w.err != nil {
-		return
-	}
-	if w.err = err; err != nil {
+func (w *checkpointWriter) record(op []byte) { w.recordChecked(op, nil) }
+
+// recordChecked is like record, for an op whose encoding may have failed.
+func (w *checkpointWriter) recordChecked(op []byte, err error) {
+	if w.err = cmp.Or(w.err, err); w.err != nil {
 		return
 	}
 	w.records++
-	w.head = binary.AppendUvarint(append(w.head[:0], op[0]), uint64(len(op)-1))
+	w.head, w.op = binary.AppendUvarint(append(w.head[:0], op[0]), uint64(len(op)-1)), op[:0]
 	if _, w.err = w.w.Write(w.head); w.err == nil {
 		_, w.err = w.w.Write(op[1:])
 	}
@@ -56,38 +58,28 @@ func (s *State) Checkpoint(to io.Writer) error {
 		return err
 	}
 	s.checkpointCluster(w)
-	var b []byte
 	names := slices.Sorted(maps.Keys(s.vhosts))
 	for _, name := range names {
 		h := s.vhosts[name]
-		b = AppendPutVhost(b[:0], h.Vhost)
-		w.record(b, nil)
+		w.record(AppendPutVhost(w.op, h.Vhost))
 		for _, p := range h.policies.sorted() { // Policies come before queues, so that Restore gives each queue its final policy at once.
-			var err error
-			b, err = AppendPutPolicy(b[:0], &p)
-			w.record(b, err)
+			w.recordChecked(AppendPutPolicy(w.op, &p))
 		}
 		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
-			if h.exchanges[x].Predeclared {
-				continue
+			if !h.exchanges[x].Predeclared {
+				w.recordChecked(AppendDeclareExchange(w.op, &h.exchanges[x].Exchange))
 			}
-			var err error
-			b, err = AppendDeclareExchange(b[:0], &h.exchanges[x].Exchange)
-			w.record(b, err)
 		}
 	}
 	queues := s.AllQueues()
 	for _, q := range queues {
-		var err error
-		b, err = AppendDeclareQueue(b[:0], q)
-		w.record(b, err)
+		w.recordChecked(AppendDeclareQueue(w.op, q))
 		if at := q.Home(); !at.IsSettled() {
-			b = AppendRelocateQueue(b[:0], q.ID, settledIn(q.Group), at)
-			w.record(b, nil)
+			w.record(AppendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
 		}
 		if q.Arrival != 0 {
-			b = binary.LittleEndian.AppendUint64(append(b[:0], byte(opArrival)), uint64(q.ID))
-			w.record(binary.AppendUvarint(b, q.Arrival), nil)
+			b := binary.LittleEndian.AppendUint64(append(w.op, byte(opArrival)), uint64(q.ID))
+			w.record(binary.AppendUvarint(b, q.Arrival))
 		}
 	}
 	s.checkpointBindings(w, names, queues)
@@ -95,9 +87,8 @@ func (s *State) Checkpoint(to io.Writer) error {
 	s.checkpointLinks(w)
 	s.checkpointMigration(w)
 	for _, id := range slices.Sorted(maps.Keys(s.sessions)) {
-		b = binary.AppendUvarint(append(b[:0], byte(opSession)), uint64(id))
-		b = binary.AppendUvarint(b, s.sessions[id])
-		w.record(b, nil)
+		b := binary.AppendUvarint(append(w.op, byte(opSession)), uint64(id))
+		w.record(binary.AppendUvarint(b, s.sessions[id]))
 	}
 	if w.err != nil {
 		return w.err
@@ -110,58 +101,49 @@ func (s *State) Checkpoint(to io.Writer) error {
 
 // checkpointCluster writes the cluster-wide records.
 func (s *State) checkpointCluster(w *checkpointWriter) {
-	var b []byte
 	if s.formatLevel > 0 { // Checkpoints of version 0.1.0 have no such record.
-		b = AppendRaiseFormatLevel(b, s.formatLevel)
-		w.record(b, nil)
+		w.record(AppendRaiseFormatLevel(w.op, s.formatLevel))
 	}
 	if s.restarts > 0 {
-		b = AppendForgetTransient(b[:0], s.restarts-1)
-		w.record(b, nil)
+		w.record(AppendForgetTransient(w.op, s.restarts-1))
 	}
 	if s.members != nil {
-		b = AppendPutMembers(b[:0], s.members)
-		w.record(b, nil)
+		w.record(AppendPutMembers(w.op, s.members))
 	}
 	if s.definitions != "" {
-		b = AppendNoteDefinitions(b[:0], s.definitions)
-		w.record(b, nil)
+		w.record(AppendNoteDefinitions(w.op, s.definitions))
 	}
 	if s.sessionKey != "" {
-		b = AppendKeepSessionKey(b[:0], s.sessionKey)
-		w.record(b, nil)
+		w.record(AppendKeepSessionKey(w.op, s.sessionKey))
 	}
 }
 
 // checkpointUsers writes users, permissions, topic permissions, limits and parameters.
 func (s *State) checkpointUsers(w *checkpointWriter) {
-	var b []byte
 	for _, u := range s.Users() {
-		b = AppendPutUser(b[:0], *u)
-		w.record(b, nil)
+		w.record(AppendPutUser(w.op, *u))
 		if epoch := s.SessionEpoch(u.Name); epoch > 0 {
-			b = AppendRaiseSessionEpoch(b[:0], u.Name, epoch)
-			w.record(b, nil)
+			w.record(AppendRaiseSessionEpoch(w.op, u.Name, epoch))
 		}
 	}
 	for _, p := range s.Permissions() {
-		b = AppendPutPermission(b[:0], p)
-		w.record(b, nil)
+		w.record(AppendPutPermission(w.op, p))
 	}
 	for _, p := range s.TopicPermissions() {
-		b = AppendPutTopicPermission(b[:0], p)
-		w.record(b, nil)
+		w.record(AppendPutTopicPermission(w.op, p))
 	}
 	for _, of := range s.Limited() { // Limits come after the queues, because a vhost may have more queues than its limit allows.
-		w.limits(of, s.LimitsOf(of))
+		limits := s.LimitsOf(of)
+		for _, name := range slices.Sorted(maps.Keys(limits)) {
+			w.record(AppendPutLimit(w.op, of, name, limits[name]))
+		}
 	}
 	for _, p := range s.Parameters() {
-		if b = b[:0]; p.Owner == "" {
-			b = AppendPutParameter(b, p)
+		if p.Owner == "" {
+			w.record(AppendPutParameter(w.op, p))
 		} else {
-			b = appendOwnedParameter(b, &p, s.Revision(p))
+			w.record(appendOwnedParameter(w.op, &p, s.Revision(p)))
 		}
-		w.record(b, nil)
 	}
 }
 
@@ -169,14 +151,9 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 // declaration. A leaf of a routing index (see leaf.go) lists its queues in the same order. So
 // Restore only has to append each queue to the leaf's list, which is cheap.
 func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
-	var b []byte
 	write := func(in []*binding) {
-		in = slices.SortedFunc(slices.Values(in), compareBindings)
-		for _, one := range in {
-			view := one.view()
-			var err error
-			b, err = AppendBind(b[:0], &view)
-			w.record(b, err)
+		for _, b := range slices.SortedFunc(slices.Values(in), compareBindings) {
+			w.recordChecked(AppendBind(w.op, new(b.view())))
 		}
 	}
 	for _, q := range queues {

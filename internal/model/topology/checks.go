@@ -15,7 +15,7 @@ const maxTexts = 64 << 10
 
 // CheckName validates the name of an object whose type has no Check function of its own.
 func CheckName(name string) string {
-	if !validNames(name) {
+	if !validName(name) {
 		return fmt.Sprintf("its name must have from 1 to %d bytes", maxName)
 	}
 	return ""

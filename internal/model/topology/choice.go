@@ -55,12 +55,7 @@ func (x *exchange) choose(w *walk) {
 	case localRandom:
 		b = c.preferLocal(w)
 	}
-	w.leaves++
-	if b.queue != nil {
-		w.dst = append(w.dst, b.queue)
-	} else {
-		w.push(b.exchange)
-	}
+	w.follow(b)
 }
 
 // rendezvous returns the binding with the highest score for a hash (Schindelhauer and Schomaker, "Weighted

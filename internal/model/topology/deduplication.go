@@ -58,7 +58,7 @@ func integerOrDigits(v any) int64 {
 
 func isHeaderName(v any) bool {
 	name, _ := v.(string)
-	return validNames(name)
+	return validName(name)
 }
 
 func isBool(v any) bool {

@@ -1,6 +1,10 @@
 package topology
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // Selection selects a part of the topology.
 type Selection struct {
@@ -98,10 +102,6 @@ func (s *State) extractRules(to *State, do func(op)) {
 
 // leadsTo reports whether an exchange has a binding to the selected queue.
 func (s *State) leadsTo(x *Exchange, selected Selection) bool {
-	for _, b := range s.BindingsToQueue(selected.Vhost, selected.Queue) {
-		if b.Source == x.Name {
-			return true
-		}
-	}
-	return false
+	bindings := s.BindingsToQueue(selected.Vhost, selected.Queue)
+	return slices.ContainsFunc(bindings, func(b Binding) bool { return b.Source == x.Name })
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -51,5 +52,6 @@ func (s *State) Federated(vhost string) ([]*Exchange, []*Queue) {
 	if h == nil {
 		return nil, nil
 	}
-	return sorted(maps.Values(h.federated.exchanges), compareExchanges), sorted(maps.Values(h.federated.queues), compareOrdinals)
+	exchanges := slices.SortedFunc(maps.Values(h.federated.exchanges), compareExchanges)
+	return exchanges, slices.SortedFunc(maps.Values(h.federated.queues), compareOrdinals)
 }

@@ -233,14 +233,8 @@ func (b *headersBucket) visit(table amqp.Table, w *walk) {
 	}
 	b.any.visit(w)
 	for _, m := range b.all {
-		if !m.holds(table) {
-			continue
-		}
-		w.leaves++
-		if m.binding.queue != nil {
-			w.dst = append(w.dst, m.binding.queue)
-		} else {
-			w.push(m.binding.exchange)
+		if m.holds(table) {
+			w.follow(m.binding)
 		}
 	}
 }

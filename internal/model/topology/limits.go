@@ -128,12 +128,6 @@ func appendLimit(dst []byte, of LimitOf, name string, value int64, remove bool) 
 	return binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(dst, of.Name), name), uint64(value))
 }
 
-func (w *checkpointWriter) limits(of LimitOf, limits Limits) {
-	for _, name := range slices.Sorted(maps.Keys(limits)) {
-		w.record(AppendPutLimit(nil, of, name, limits[name]), nil)
-	}
-}
-
 // CheckQueueLimit returns a result with the code Full if the vhost has reached its queue limit.
 func (s *State) CheckQueueLimit(vhost, queue string) OpResult {
 	if h := s.vhosts[vhost]; h != nil {

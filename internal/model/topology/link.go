@@ -109,10 +109,7 @@ func AppendAssignLink(dst []byte, id LinkID, replaces uint64, broker string, rev
 }
 
 func (o assignLink) append(dst []byte) []byte {
-	dst = append(dst, byte(opAssignLink))
-	for _, field := range []string{o.id.Vhost, o.id.Kind, o.id.Name, o.id.Upstream, o.next.Broker} {
-		dst = varint.AppendBytes(dst, field)
-	}
+	dst = appendTexts(append(dst, byte(opAssignLink)), o.id.Vhost, o.id.Kind, o.id.Name, o.id.Upstream, o.next.Broker)
 	return varint.AppendFlags(binary.AppendUvarint(binary.AppendUvarint(dst, o.replaces), o.next.Number), o.next.Revoked)
 }
 
@@ -149,13 +146,10 @@ func AppendWithdrawBroker(dst []byte, name string, withdrawn bool) []byte {
 
 // checkpointLinks writes the assignments and the withdrawn brokers.
 func (s *State) checkpointLinks(w *checkpointWriter) {
-	var b []byte
 	for _, id := range slices.SortedFunc(maps.Keys(s.links.assigned), LinkID.Compare) {
-		b = assignLink{id: id, next: s.links.assigned[id]}.append(b[:0])
-		w.record(b, nil)
+		w.record(assignLink{id: id, next: s.links.assigned[id]}.append(w.op))
 	}
 	for _, name := range s.Withdrawn() {
-		b = AppendWithdrawBroker(b[:0], name, true)
-		w.record(b, nil)
+		w.record(AppendWithdrawBroker(w.op, name, true))
 	}
 }

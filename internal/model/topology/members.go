@@ -92,20 +92,29 @@ func (s *State) Members() *Members { return s.members }
 
 // Member returns the broker with the given number, or nil.
 func (m *Members) Member(number uint64) *Member {
-	i := slices.IndexFunc(m.Brokers, func(b Member) bool { return b.Number == number })
-	if i < 0 {
-		return nil
-	}
-	return &m.Brokers[i]
+	return m.find(func(b *Member) bool { return b.Number == number })
 }
 
 // OwnerOf returns the broker that has or had the raft id, or nil.
 func (m *Members) OwnerOf(raftID uint64) *Member {
-	i := slices.IndexFunc(m.Brokers, func(b Member) bool { return slices.Contains(b.RaftIDs, raftID) })
-	if i < 0 {
+	return m.find(func(b *Member) bool { return slices.Contains(b.RaftIDs, raftID) })
+}
+
+// Named returns the broker with the given name, or nil. It ignores removed brokers. m may be nil.
+func (m *Members) Named(name string) *Member {
+	if m == nil {
 		return nil
 	}
-	return &m.Brokers[i]
+	return m.find(func(b *Member) bool { return b.Name == name && b.State != Removed })
+}
+
+func (m *Members) find(matches func(*Member) bool) *Member {
+	for i := range m.Brokers {
+		if matches(&m.Brokers[i]) {
+			return &m.Brokers[i]
+		}
+	}
+	return nil
 }
 
 // RaftID returns the broker's current raft id.
@@ -117,7 +126,7 @@ func (m *Members) Valid() bool {
 	last := uint64(0)
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.Number <= last || !validNames(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
+		if b.Number <= last || !validName(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
 			return false
 		}
 		last, names[b.Name] = b.Number, b.State != Removed

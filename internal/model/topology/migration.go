@@ -3,8 +3,6 @@ package topology
 import (
 	"maps"
 	"slices"
-
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // A migration is stored as parameters of MigrationComponent that belong to no vhost. Parameters does
@@ -93,7 +91,7 @@ func (o putMigrationValue) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case o.fence == "" || o.fence != s.MigrationFence():
 		return OpResult{Code: Missing, Name: o.name}
-	case o.name == MigrationRecord || o.name == migrationFence || !validNames(o.name):
+	case o.name == MigrationRecord || o.name == migrationFence || !validName(o.name):
 		return OpResult{Code: Invalid, Name: o.name}
 	case o.value == "":
 		delete(s.migration, migrationKey(o.name))
@@ -109,25 +107,17 @@ func AppendPutMigrationValue(dst []byte, fence MigrationFence, name, value strin
 	return appendTexts(append(dst, byte(opPutMigrationValue)), string(fence), name, value)
 }
 
-func appendTexts(dst []byte, texts ...string) []byte {
-	for _, text := range texts {
-		dst = varint.AppendBytes(dst, text)
-	}
-	return dst
-}
-
 // checkpointMigration writes the parameters of the migration.
 func (s *State) checkpointMigration(w *checkpointWriter) {
 	if len(s.migration) == 0 {
 		return
 	}
 	record, fence, values := s.Migration(), s.MigrationFence(), s.MigrationValues()
-	b := AppendSwapMigration(nil, fence, "", record.Value, "")
-	if w.record(b, nil); record.Owner != "" {
-		w.record(appendOwnedParameter(b[:0], &record, s.Revision(record)), nil)
+	w.record(AppendSwapMigration(w.op, fence, "", record.Value, ""))
+	if record.Owner != "" {
+		w.record(appendOwnedParameter(w.op, &record, s.Revision(record)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		b = AppendPutMigrationValue(b[:0], fence, name, values[name])
-		w.record(b, nil)
+		w.record(AppendPutMigrationValue(w.op, fence, name, values[name]))
 	}
 }

@@ -227,11 +227,7 @@ func AppendDeleteUser(dst []byte, name string) []byte {
 
 // AppendPutPermission sets a user's permissions in a vhost.
 func AppendPutPermission(dst []byte, p Permission) []byte {
-	dst = append(dst, byte(opPutPermission))
-	for _, s := range []string{p.User, p.Vhost, p.Configure, p.Write, p.Read} {
-		dst = varint.AppendBytes(dst, s)
-	}
-	return dst
+	return appendTexts(append(dst, byte(opPutPermission)), p.User, p.Vhost, p.Configure, p.Write, p.Read)
 }
 
 // AppendDeletePermission removes a user's permissions in a vhost.

@@ -7,7 +7,7 @@ const groupHeaderArgument = "x-group-header"
 // GroupHeader returns the name of the header by whose value the queue is ordered, or "". It ignores
 // an invalid argument, which an earlier release may have stored.
 func (q *Queue) GroupHeader() string {
-	if name, _ := q.Arguments[groupHeaderArgument].(string); validNames(name) {
+	if name, _ := q.Arguments[groupHeaderArgument].(string); validName(name) {
 		return name
 	}
 	return ""

@@ -28,7 +28,7 @@ const maxParameter = 64 << 10
 
 // CheckParameter returns why p is invalid, or "" if it is valid.
 func CheckParameter(p Parameter) string {
-	if !validNames(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
+	if !validName(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
 		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d bytes", maxName, maxParameter)
 	}
 	return ""
@@ -79,7 +79,7 @@ func (s *State) storeParameter(p *Parameter, stored storedParameter) OpResult {
 		return OpResult{Code: Missing, Name: p.Name}
 	case stored.value == "":
 		delete(in, p.key())
-	case !validNames(p.Name) || len(p.Component) > maxName:
+	case !validName(p.Name) || len(p.Component) > maxName:
 		return OpResult{Code: Invalid, Name: p.Name}
 	default:
 		in[p.key()] = stored
@@ -95,11 +95,7 @@ func AppendPutParameter(dst []byte, p Parameter) []byte {
 }
 
 func appendParameter(dst []byte, code opCode, p *Parameter) []byte {
-	dst = append(dst, byte(code))
-	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {
-		dst = varint.AppendBytes(dst, field)
-	}
-	return dst
+	return appendTexts(append(dst, byte(code)), p.Vhost, p.Component, p.Name, p.Value)
 }
 
 func parseParameter(r *varint.Reader) Parameter {

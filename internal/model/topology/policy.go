@@ -268,7 +268,7 @@ func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.policy.Vhost}
 	}
 	p, err := newPolicy(o.policy)
-	if err != nil || !validNames(o.policy.Name) {
+	if err != nil || !validName(o.policy.Name) {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
 	s.hadPolicies = true

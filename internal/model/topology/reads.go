@@ -17,10 +17,6 @@ func compareExchanges(a, b *Exchange) int {
 	return cmp.Or(strings.Compare(a.Vhost, b.Vhost), strings.Compare(a.Name, b.Name))
 }
 
-func sorted[T any](all iter.Seq[T], compare func(a, b T) int) []T {
-	return slices.SortedFunc(all, compare)
-}
-
 // Vhost returns the named vhost.
 func (s *State) Vhost(name string) (Vhost, bool) {
 	if h := s.vhosts[name]; h != nil {
@@ -65,7 +61,7 @@ func (s *State) Relocating() []*Queue {
 	if len(s.relocating) == 0 {
 		return nil
 	}
-	return sorted(maps.Values(s.relocating), compareOrdinals)
+	return slices.SortedFunc(maps.Values(s.relocating), compareOrdinals)
 }
 
 // Queues lists a vhost's queues, sorted by name. It omits history queues. O(n log n).
@@ -74,13 +70,15 @@ func (s *State) Queues(vhost string) []*Queue {
 	if h == nil {
 		return nil
 	}
-	list := sorted(maps.Values(h.queues), func(a, b *Queue) int { return strings.Compare(a.Name, b.Name) })
+	list := slices.SortedFunc(maps.Values(h.queues), func(a, b *Queue) int { return strings.Compare(a.Name, b.Name) })
 	return slices.DeleteFunc(list, (*Queue).IsHistory)
 }
 
 // AllQueues lists the queues of all vhosts in the order of their declaration.
 // O(n log n).
-func (s *State) AllQueues() []*Queue { return sorted(maps.Values(s.queues), compareOrdinals) }
+func (s *State) AllQueues() []*Queue {
+	return slices.SortedFunc(maps.Values(s.queues), compareOrdinals)
+}
 
 // UnsortedQueues lists the queues of all vhosts in any order. O(n).
 func (s *State) UnsortedQueues() []*Queue {
@@ -101,7 +99,7 @@ func (s *State) Count() (vhosts, exchanges, bindings int) {
 
 // QueuesOwnedBy lists a connection's exclusive queues.
 func (s *State) QueuesOwnedBy(owner string) []*Queue {
-	return sorted(maps.Values(s.owned[owner]), compareOrdinals)
+	return slices.SortedFunc(maps.Values(s.owned[owner]), compareOrdinals)
 }
 
 // Exchange returns the named exchange, or nil. The default exchange is named "".

@@ -47,6 +47,16 @@ type walk struct {
 
 func (w *walk) push(x *exchange) { w.exchanges.add(x) }
 
+// follow adds the destination of one binding.
+func (w *walk) follow(b *binding) {
+	w.leaves++
+	if b.queue != nil {
+		w.dst = append(w.dst, b.queue)
+	} else {
+		w.push(b.exchange)
+	}
+}
+
 func (w *walk) headersTable() amqp.Table {
 	if !w.parsed && w.Headers != nil {
 		w.table = w.Headers()

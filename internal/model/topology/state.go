@@ -179,7 +179,7 @@ func (s *State) forget(q *Queue) {
 // all later ones.
 func (s *State) removeAll(queues iter.Seq[*Queue], fx *Effects) OpResult {
 	result := OpResult{Code: Missing}
-	for _, q := range slices.Backward(sorted(queues, compareOrdinals)) {
+	for _, q := range slices.Backward(slices.SortedFunc(queues, compareOrdinals)) {
 		s.vhosts[q.Vhost].removeQueue(q, fx)
 		result.Code = OK
 	}

@@ -93,10 +93,7 @@ func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all b
 
 func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte {
 	dst = varint.AppendFlags(append(dst, byte(opPutTopicPermission)), flags...)
-	for _, field := range []string{p.User, p.Vhost, p.Exchange, p.Write, p.Read} {
-		dst = varint.AppendBytes(dst, field)
-	}
-	return dst
+	return appendTexts(dst, p.User, p.Vhost, p.Exchange, p.Write, p.Read)
 }
 
 // TopicPermissions lists all topic permissions, sorted by user, vhost and exchange.

@@ -128,12 +128,4 @@ func newPermission(p Permission) (*permission, error) {
 }
 
 // ManagersFirst is a sort order for creating several users. It puts administrators first.
-func ManagersFirst(a, b User) int {
-	switch {
-	case a.Manages() == b.Manages():
-		return 0
-	case a.Manages():
-		return -1
-	}
-	return 1
-}
+func ManagersFirst(a, b User) int { return boolInt(b.Manages()) - boolInt(a.Manages()) }
